@@ -1,7 +1,8 @@
-"""The agent: the subscription there, and what it is told of the member.
+"""The subscription to the agent, and the status updates that the executor sends through it.
 
-What to say follows from the model alone: after every event the state and health that hold now are
-compared with those last said.
+Updates depend only on the model.  After every event, the current state and health are compared
+with the last reported ones, and a difference causes an update.  An update is kept and resent until
+the agent acknowledges it.
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from etcdmesos.executor.commands import SendUpdate, Subscribe
 from etcdmesos.executor.model import Context, Ending, Model, Process, Update
 from etcdmesos.executor.settings import (
     BACKOFF_FIRST,
-    FIRST_SUBSCRIBE_WITHIN,
-    REPORT_WITHIN,
+    FINAL_UPDATE_TIMEOUT,
+    FIRST_SUBSCRIBE_TIMEOUT,
     UNHEALTHY_AFTER,
-    UPDATE_AGAIN_AFTER,
+    UPDATE_RESEND_SECONDS,
     Settings,
 )
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, LOADING
@@ -27,84 +28,96 @@ from etcdmesos.statemachine.asking import doubling
 
 
 def given_up(model: Model, now: float) -> bool:
-    """Whether the agent has been away for longer than it may."""
-    return not model.link.subscribed and now >= _until(model)
+    """Return whether the executor has been unsubscribed for too long to keep waiting."""
+    return not model.link.subscribed and now >= _subscribe_deadline(model)
 
 
-def _until(model: Model) -> float:
-    """Until when to wait for the agent.
+def _subscribe_deadline(model: Model) -> float:
+    """Return until when an unsubscribed executor waits for its agent.
 
-    An executor with a task outlives any absence: the agent would delete its sandbox on its return.
-    An agent that has forgotten this executor deletes the sandbox whether or not it runs.  Then a
-    member that does not serve exits, so that a new task can take its data over.
+    With checkpointing, an executor that has a task waits indefinitely.  If it exited, the agent
+    would delete the sandbox on its return.  An agent that has forgotten this executor deletes the
+    sandbox anyway.  A member that does not serve then exits, so that a new task can take over its
+    data.
     """
-    settings, link = model.settings, model.link
-    expected = model.task is not None and not link.rejected
-    if settings.checkpoint and (expected or model.etcd.serving_since is not None):
+    settings = model.settings
+    link = model.link
+    expected_by_agent = model.task is not None and not link.rejected
+    if settings.checkpoint and (expected_by_agent or model.etcd.serving_since is not None):
         return math.inf
     if settings.checkpoint:
         return max(link.down_since, model.served_at) + settings.recovery_timeout
-    # Nobody expects us back: the master has given our task up already.
-    return link.down_since + (0.0 if link.ever else FIRST_SUBSCRIBE_WITHIN)
+    # Without checkpointing an executor cannot reconnect: the master has declared its task lost.
+    return link.down_since + (0.0 if link.ever_subscribed else FIRST_SUBSCRIBE_TIMEOUT)
 
 
 def pause_before_subscribing(settings: Settings, failures: int) -> float:
-    """Seconds to wait after so many failed attempts in a row: some part of what grows with them.
+    """Return the seconds to wait after `failures` failed attempts: a backoff with jitter.
 
-    An agent that was restarted kills whoever is not back within `backoff_max`.  The pause is at
-    most half of that, so that the agent has the other half to answer.  The part is another one for
-    each executor and attempt, or all that an agent has would come at once.
+    A restarted agent kills every executor that is not back within `backoff_max`.  The pause is at
+    most half of that, so that the agent has the other half to answer.  The jitter differs for each
+    executor and attempt, or all executors of an agent would subscribe at once.
     """
-    drawn = hashlib.sha256(f"{settings.identity}/{failures}".encode()).digest()
-    part = int.from_bytes(drawn[:4], "big") / 2**32
-    return part * doubling(BACKOFF_FIRST, settings.backoff_max / 2, failures)
+    digest = hashlib.sha256(f"{settings.identity}/{failures}".encode()).digest()
+    jitter = int.from_bytes(digest[:4], "big") / 2**32
+    return jitter * doubling(BACKOFF_FIRST, settings.backoff_max / 2, failures)
 
 
 def keep_subscribed(context: Context) -> Context:
-    """Subscribe when we are not, naming what the agent has taken and not acknowledged."""
-    model, link = context.model, context.model.link
+    """Subscribe to the agent if necessary, and list what it has not acknowledged yet."""
+    model = context.model
+    link = model.link
     if link.subscribed:
         return context
-    if context.now < (until := _until(model)) < math.inf:
-        context = context.wake_by(until)
+    deadline = _subscribe_deadline(model)
+    if context.now < deadline < math.inf:
+        context = context.wake_by(deadline)
     if model.under_way(Subscribe):
         return context
-    if context.now < link.again_at:
-        return context.wake_by(link.again_at)
+    if context.now < link.retry_at:
+        return context.wake_by(link.retry_at)
     task = model.task
-    taken = tuple(update for update in model.updates if update.taken_at is not None)
-    tasks = (task.info,) if task is not None and not task.acknowledged else ()
-    return context.ask(Subscribe(tasks=tasks, updates=taken))
+    accepted_updates = tuple(update for update in model.updates if update.taken_at is not None)
+    unacknowledged_tasks = (task.info,) if task is not None and not task.acknowledged else ()
+    return context.ask(Subscribe(tasks=unacknowledged_tasks, updates=accepted_updates))
 
 
-# What is to be said: which update is due, and which is to be sent
+# Status updates
 
 STARTING = "TASK_STARTING"
 RUNNING = "TASK_RUNNING"
 
 
 def plan_report(context: Context) -> Context:
-    """Say STARTING or RUNNING, and whether it is healthy, whenever that is news.
+    """Queue a TASK_STARTING or TASK_RUNNING update whenever the member's status has changed.
 
-    A crash after RUNNING is RUNNING and unhealthy: Mesos knows no way back to STARTING, and this is
-    how schedulers and operators hear of it by another path than the member itself.
+    A crash after TASK_RUNNING is reported as running and unhealthy, because Mesos cannot go back
+    to TASK_STARTING.  That informs schedulers and operators without a connection to the member.
     """
     model = context.model
     state = RUNNING if model.served else STARTING
-    healthy = _healthy(context)
+    healthy = _health_to_report(context)
     if healthy and model.etcd.unwell_since is not None:
         context = context.wake_by(model.etcd.unwell_since + UNHEALTHY_AFTER)
-    news = (state, healthy, model.record.held, model.draining, _starts_again(model), _down(model))
-    if news == model.said:
+    status = (
+        state,
+        healthy,
+        model.record.held,
+        model.draining,
+        _is_loading(model),
+        _down_cause(model),
+    )
+    if status == model.said:
         return context
-    message = _unhealthy_because(model) if healthy is False else ""
+    message = _unhealthy_reason(model) if healthy is False else ""
     context = queue_update(context, Ending(state=state, message=message), healthy=healthy)
-    return context.update(said=news)
+    return context.update(said=status)
 
 
-def _healthy(context: Context) -> bool | None:
-    """Whether it serves; None as long as it never did and nothing has gone wrong."""
-    model, etcd = context.model, context.model.etcd
+def _health_to_report(context: Context) -> bool | None:
+    """Return whether the member is healthy, or None if it has neither served nor failed yet."""
+    model = context.model
+    etcd = model.etcd
     if model.record.held is not None or model.outage is not None:
         return False
     if not model.served:
@@ -113,14 +126,17 @@ def _healthy(context: Context) -> bool | None:
         return False
     if etcd.serving_since is not None:
         return True
-    # Summed as where the timer is set: a difference may fall short by a rounding, and for ever.
+    # Use the same sum as the timer does.  Because of rounding, `now - since` could stay just below
+    # the limit when the timer fires, and the timer would then be set for the same time forever.
     if etcd.unwell_since is None or context.now >= etcd.unwell_since + UNHEALTHY_AFTER:
         return False
-    # A lost leader is usually replaced within an election or two: no news yet.
-    return model.said[:2] != (RUNNING, False)
+    # A lost leader is usually replaced within an election or two, so keep the reported health.
+    already_reported_unhealthy = model.said[:2] == (RUNNING, False)
+    return not already_reported_unhealthy
 
 
-def _unhealthy_because(model: Model) -> str:
+def _unhealthy_reason(model: Model) -> str:
+    """Return the message for a status update that reports the member as unhealthy."""
     etcd = model.etcd
     if model.record.held is not None:
         return str(model.record.held)
@@ -136,66 +152,66 @@ def _unhealthy_because(model: Model) -> str:
 
 
 def plan_last_word(context: Context) -> Context:
-    """Say how it ended, now that etcd is reaped, and wait for that to be acknowledged."""
+    """Queue the final status update once, and wait a limited time for its acknowledgement."""
     model = context.model
     assert model.ending is not None
-    leave_at = model.leave_at
-    if leave_at is None:
-        leave_at = context.now + REPORT_WITHIN
-        context = queue_update(context, model.ending, last=True).update(leave_at=leave_at)
-    return context.wake_by(leave_at)
+    deadline = model.leave_at
+    if deadline is None:
+        deadline = context.now + FINAL_UPDATE_TIMEOUT
+        context = queue_update(context, model.ending, last=True).update(leave_at=deadline)
+    return context.wake_by(deadline)
 
 
 def plan_sending(context: Context) -> Context:
-    """Send the oldest update that is due; a later one waits for it."""
+    """Send the oldest status update that is due, or resend one that was not acknowledged."""
     model = context.model
     if not model.link.subscribed or model.under_way(SendUpdate):
         return context
     for update in model.updates:
         due_at = update.again_at
         if update.taken_at is not None:
-            due_at = update.taken_at + UPDATE_AGAIN_AFTER
+            due_at = update.taken_at + UPDATE_RESEND_SECONDS
         if context.now >= due_at:
             return context.ask(SendUpdate(update=update))
         context = context.wake_by(due_at)
         if update.taken_at is None:
-            return context
+            return context  # later updates must not overtake one that the agent has not accepted
     return context
 
 
 def queue_update(
     context: Context,
-    what: Ending,
+    status: Ending,
     task_id: str | None = None,
     *,
     healthy: bool | None = None,
     last: bool = False,
 ) -> Context:
-    """Make an update and keep it until it is acknowledged."""
+    """Queue a status update, by default for the executor's own task, until it is acknowledged."""
     model = context.model
     if task_id is None:
         assert model.task is not None
         task_id = model.task.id
-    number = model.updates_made + 1
+    number = model.update_count + 1
     update = Update(
         task_id=task_id,
-        uuid=_uuid(model, task_id, number),
-        state=what.state,
-        message=what.message,
-        reason=what.reason,
+        uuid=_update_uuid(model, task_id, number),
+        state=status.state,
+        message=status.message,
+        reason=status.reason,
         healthy=healthy,
-        data=_data(model, for_good=what.for_good),
+        data=_update_data(model, for_good=status.for_good),
         last=last,
     )
-    # Among updates the agent has not taken, none waits behind one that failed a moment ago.
-    updates = (*(evolve(u, again_at=0.0) for u in model.updates), update)
-    return context.update(updates=updates, updates_made=number)
+    # Retry earlier updates now, so that the new one does not wait behind one that just failed.
+    updates = (*(evolve(earlier, again_at=0.0) for earlier in model.updates), update)
+    return context.update(updates=updates, update_count=number)
 
 
-def _uuid(model: Model, task_id: str, number: int) -> str:
-    """A UUID that no other update has, without drawing one: a name-based one (RFC 9562, 5.5).
+def _update_uuid(model: Model, task_id: str, number: int) -> str:
+    """Return a unique UUID for a status update without using randomness.
 
-    Mesos takes versions 1 to 5 and refuses every other.
+    It is name-based (version 5; RFC 9562, 5.5).  Mesos accepts only versions 1 to 5.
     """
     text = f"{model.settings.identity}/{task_id}/{number}"
     digest = bytearray(hashlib.sha1(text.encode(), usedforsecurity=False).digest()[:16])
@@ -204,20 +220,24 @@ def _uuid(model: Model, task_id: str, number: int) -> str:
     return digest.hex()
 
 
-def _starts_again(model: Model) -> bool:
-    """Whether etcd has served, and the present process, or the next one, has yet to answer."""
-    stopped = model.record.held or model.ending or model.outage
-    return model.served and model.etcd.health is None and not stopped
+def _is_loading(model: Model) -> bool:
+    """Return whether an etcd that has served before is restarting and has not responded yet."""
+    stays_down = model.record.held or model.ending or model.outage
+    return model.served and model.etcd.health is None and not stays_down
 
 
-def _down(model: Model) -> str:
+def _down_cause(model: Model) -> str:
+    """Return the value of `Down` to report, or "" if there is no outage to report."""
     outage = model.outage_to_report
     return outage.down.value if outage is not None else ""
 
 
-def _data(model: Model, *, for_good: bool) -> str:
-    """What the scheduler learns about the member with every update; all values are texts."""
-    known = {
+def _update_data(model: Model, *, for_good: bool) -> str:
+    """Return the facts about the member that every status update carries, as JSON strings.
+
+    `for_good` tells the scheduler that the data is gone, so the member cannot be restarted.
+    """
+    facts = {
         "member_id": model.member_id,
         "cluster_id": model.cluster_id,
         "etcd_version": model.etcd_version,
@@ -225,7 +245,7 @@ def _data(model: Model, *, for_good: bool) -> str:
         "pid": str(model.etcd.pid or ""),
         "ended": "for good" if for_good else "",
         DRAINING: "yes" if model.draining else "",
-        DOWN: _down(model),
-        LOADING: "yes" if _starts_again(model) else "",
+        DOWN: _down_cause(model),
+        LOADING: "yes" if _is_loading(model) else "",
     }
-    return json.dumps({key: value for key, value in known.items() if value}, sort_keys=True)
+    return json.dumps({key: value for key, value in facts.items() if value}, sort_keys=True)

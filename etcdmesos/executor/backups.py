@@ -1,8 +1,9 @@
-"""One backup at a time: taken in from orders, streamed, and reported.
+"""Uploads the backups that the scheduler requests, one at a time, and reports their progress.
 
-Beside the phases: a backup changes nothing of the member.  One of the running etcd ends when that
-is no longer to serve; one of a snapshot that was kept needs no etcd, and ends with the task.
-A scheduler that misses a report repeats its order, and is answered how the backup stands.
+A backup does not change the member, so it has no phase of its own in the chart.  A backup of the
+running etcd fails when the executor leaves the `running` phase.  The upload of a saved snapshot
+does not need etcd, and fails when the task stops.  A scheduler that misses a report repeats its
+command, and gets the current state.
 """
 
 from __future__ import annotations
@@ -24,44 +25,45 @@ from etcdmesos.protocol.orders import (
 )
 from etcdmesos.statemachine.context import event_of
 
-SERVING = "running"
-"""The phase in which a backup of the running etcd may be under way."""
-LEAVING = "stopping"
-"""The phase in which none may be."""
+RUNNING_PHASE = "running"
+"""The only phase in which the running etcd may be backed up."""
+STOPPING_PHASE = "stopping"
+"""The phase in which no backup may be uploaded."""
 
 
-def take_backup_order(context: Context, order: Backup | CancelBackup) -> Context:
-    """A backup is wanted, or one no longer; the same order again asks how it stands."""
-    task, known = context.model.task, context.model.backing_up
+def handle_backup_command(context: Context, command: Backup | CancelBackup) -> Context:
+    """Accept a new backup or cancel the current one.  A repeated command only causes a report."""
+    task = context.model.task
+    backup = context.model.backup
     assert task is not None
-    ours = known.report is not None and known.report.name == order.name
-    if ours:
-        context = context.update(backing_up=evolve(known, answer_due=True))
-    if isinstance(order, CancelBackup):
-        return _failed(context, "it was cancelled") if ours else context
-    if ours:
+    is_current = backup.report is not None and backup.report.name == command.name
+    if is_current:
+        context = context.update(backup=evolve(backup, report_due=True))
+    if isinstance(command, CancelBackup):
+        return _fail_backup(context, "it was cancelled") if is_current else context
+    if is_current:
         return context
     report = BackupReport(
-        task_id=task.id, epoch=order.epoch, name=order.name, sending=Sending.UNDER_WAY
+        task_id=task.id, epoch=command.epoch, name=command.name, sending=Sending.UNDER_WAY
     )
-    begun = evolve(known, order=order, report=report, answer_due=True)
-    return context.update(backing_up=begun, remark=f"received a request for backup {order.name}")
+    backup = evolve(backup, command=command, report=report, report_due=True)
+    return context.update(backup=backup, remark=f"received a request for backup {command.name}")
 
 
 def take_backup_progress(context: Context) -> Context:
-    """So much is sent."""
+    """Record how many bytes of the backup have been uploaded."""
     event = event_of(context, BackupMoved)
-    return _reported(context, event.name, sent=event.sent, size=event.size)
+    return _update_backup_report(context, event.name, sent=event.sent, size=event.size)
 
 
 def take_backup_sent(context: Context) -> Context:
-    """All of it is at the target, which has still to be asked whether it is as it was sent."""
+    """Record that the whole backup was uploaded.  The scheduler still has to verify it."""
     event = event_of(context, BackupSent)
-    known = context.model.backing_up
-    if known.order is not None and known.order.name == event.name:
-        known = evolve(known, order=None)
-    context = context.update(backing_up=known, remark=f"uploaded backup {event.name}")
-    return _reported(
+    backup = context.model.backup
+    if backup.command is not None and backup.command.name == event.name:
+        backup = evolve(backup, command=None)
+    context = context.update(backup=backup, remark=f"uploaded backup {event.name}")
+    return _update_backup_report(
         context,
         event.name,
         sending=Sending.SENT,
@@ -74,81 +76,83 @@ def take_backup_sent(context: Context) -> Context:
     )
 
 
-def backup_not_sent(context: Context, name: str, reason: str) -> Context:
-    """The stream ended before its end."""
-    report = context.model.backing_up.report
+def handle_upload_failure(context: Context, name: str, reason: str) -> Context:
+    """Record that the upload of backup `name` failed, unless another backup has replaced it."""
+    report = context.model.backup.report
     if report is None or report.name != name:
         return context
-    return _failed(context, reason)
+    return _fail_backup(context, reason)
 
 
-def _reported(context: Context, name: str, **news: Any) -> Context:
-    known = context.model.backing_up
-    report = known.report
+def _update_backup_report(context: Context, name: str, **changes: Any) -> Context:
+    """Apply `changes` to the report of backup `name`, if that backup is still in progress."""
+    backup = context.model.backup
+    report = backup.report
     if report is None or report.name != name or report.sending is not Sending.UNDER_WAY:
         return context
-    return context.update(backing_up=evolve(known, report=evolve(report, **news)))
+    return context.update(backup=evolve(backup, report=evolve(report, **changes)))
 
 
-def _failed(context: Context, reason: str) -> Context:
-    """What is wanted no more, or did not work; what was sent before that stays sent."""
-    known = context.model.backing_up
-    report = known.report
+def _fail_backup(context: Context, reason: str) -> Context:
+    """Mark the backup in progress as failed.  A backup that has finished keeps its result."""
+    backup = context.model.backup
+    report = backup.report
     if report is None or report.sending is not Sending.UNDER_WAY:
         return context
-    failed = evolve(report, sending=Sending.FAILED, reason=reason)
-    over = evolve(known, report=failed, order=None)
-    return context.update(backing_up=over, remark=f"backup {report.name} failed: {reason}")
+    failed_report = evolve(report, sending=Sending.FAILED, reason=reason)
+    backup = evolve(backup, report=failed_report, command=None)
+    return context.update(backup=backup, remark=f"backup {report.name} failed: {reason}")
 
 
 def plan_backup(context: Context) -> Context:
-    """Begin the one that is wanted; stop one that is not."""
-    if obstacle := _obstacle(context.model):
-        context = _failed(context, obstacle)
-    known, spec = context.model.backing_up, context.model.spec
-    wanted = known.order.name if known.order is not None else ""
-    if sending := context.model.under_way(SendBackup):
-        if sending.name == wanted:
+    """Start uploading the requested backup, and stop an upload that is no longer wanted."""
+    if blocker := _backup_blocker(context.model):
+        context = _fail_backup(context, blocker)
+    command = context.model.backup.command
+    report = context.model.backup.report
+    spec = context.model.spec
+    wanted_name = command.name if command is not None else ""
+    if upload := context.model.under_way(SendBackup):
+        if upload.name == wanted_name:
             return context
-        return context.ask(StopBackup(name=sending.name), every=1.0)
-    report = known.report
-    if known.order is None or report is None or report.sending is not Sending.UNDER_WAY:
+        return context.ask(StopBackup(name=upload.name), every=1.0)
+    if command is None or report is None or report.sending is not Sending.UNDER_WAY:
         return context
     assert spec is not None
     send = SendBackup(
-        name=wanted,
+        name=wanted_name,
         client_url=spec.client_url,
-        way=known.order.way,
-        seconds=known.order.seconds,
-        idle_seconds=known.order.idle_seconds,
-        kept=known.order.kept if isinstance(known.order, BackupKept) else None,
-        user_token=known.order.user_token,
+        way=command.way,
+        seconds=command.seconds,
+        idle_seconds=command.idle_seconds,
+        kept=command.kept if isinstance(command, BackupKept) else None,
+        user_token=command.user_token,
     )
     return context.ask(send)
 
 
-def _obstacle(model: Model) -> str:
-    """Why the backup that is wanted cannot be sent (on); "" when it can, or none is wanted."""
-    order, sending = model.backing_up.order, model.under_way(SendBackup)
-    if order is None:
+def _backup_blocker(model: Model) -> str:
+    """Return why the requested backup cannot start or continue, or "" if nothing blocks it."""
+    command = model.backup.command
+    upload = model.under_way(SendBackup)
+    if command is None:
         return ""
-    if isinstance(order, BackupKept):
-        # A file that is removed while it is sent is sent all the same.
-        if order.kept.path not in model.reseed.kept and not (
-            sending and sending.name == order.name
-        ):
+    if isinstance(command, BackupKept):
+        # An upload that has started can finish even if its file is deleted meanwhile.
+        has_started = upload and upload.name == command.name
+        if command.kept.path not in model.reseed.kept and not has_started:
             return "this member does not have that snapshot"
-        return "the task is stopping" if model.phase == LEAVING else ""
-    return "" if model.phase == SERVING else "this member is not serving"
+        return "the task is stopping" if model.phase == STOPPING_PHASE else ""
+    return "" if model.phase == RUNNING_PHASE else "this member is not serving"
 
 
 def plan_backup_report(context: Context) -> Context:
-    """Tell how the last backup stands: when asked, and when it is news."""
-    known, link = context.model.backing_up, context.model.link
-    if known.report is None or not link.subscribed:
+    """Report the state of the last backup if the scheduler has asked, or if it has changed."""
+    backup = context.model.backup
+    if backup.report is None or not context.model.link.subscribed:
         return context
-    report = evolve(known.report, epoch=context.model.record.epoch)
-    if not known.answer_due and report == known.told:
+    report = evolve(backup.report, epoch=context.model.record.epoch)
+    if not backup.report_due and report == backup.last_report:
         return context
-    told = evolve(known, answer_due=False, told=report)
-    return context.update(backing_up=told).emit(SendMessage(data=encode(report)))
+    backup = evolve(backup, report_due=False, last_report=report)
+    return context.update(backup=backup).emit(SendMessage(data=encode(report)))

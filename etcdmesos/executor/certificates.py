@@ -1,7 +1,8 @@
-"""The member's certificate: asked for, installed, and renewed while etcd runs.
+"""Requests and installs the member's certificate, and renews it while etcd runs.
 
-The scheduler signs for the key that was made here, and says when to ask again.  Mesos may lose a
-message, and there may be no scheduler for days: so it is asked again until it has answered.
+The key is generated on the agent.  The scheduler signs a certificate for it, and says when to renew
+that.  Mesos may lose a message, and there may be no scheduler for days, so the executor repeats its
+request until it gets an answer.
 """
 
 from __future__ import annotations
@@ -29,102 +30,107 @@ FOLDER = "tls"
 CERTIFICATE = f"{FOLDER}/member.crt"
 AUTHORITIES = f"{FOLDER}/ca.crt"
 
-ASK_AGAIN = 1.0
-"""Seconds without an answer, while etcd waits for the first certificate."""
-RENEW_AGAIN = 0.05
-ASK_AGAIN_MOST = 60.0
-"""Later on it is that part of the time until renewal, and at most so long."""
+RENEWAL_RETRY_SHARE = 0.05
+"""An unanswered renewal is repeated after this share of `renew_after`, within these limits."""
+MIN_RETRY_SECONDS = 1.0
+MAX_RETRY_SECONDS = 60.0
 
 
-def wanted(model: Model) -> bool:
-    """Whether the member speaks TLS."""
+def uses_tls(model: Model) -> bool:
+    """Return whether the member uses TLS, and therefore needs a certificate."""
     return model.spec is not None and model.spec.secure
 
 
-def lacking(model: Model) -> bool:
-    """Whether etcd cannot be started for want of a certificate."""
-    return wanted(model) and not model.certificate.installed
+def lacks_certificate(model: Model) -> bool:
+    """Return whether etcd cannot start because it needs a certificate and has none yet."""
+    return uses_tls(model) and not model.certificate.installed
 
 
 def take_key(context: Context) -> Context:
-    """There is a key: have it signed."""
-    made = event_of(context, KeyMade)
-    return context.with_certificate(public_key=made.public_key, key_file=made.key_file)
+    """Record the newly generated key, so that a certificate can be requested for it."""
+    event = event_of(context, KeyMade)
+    return context.with_certificate(public_key=event.public_key, key_file=event.key_file)
 
 
-def take_certificate(context: Context, order: NewCertificate) -> Context:
-    """To be installed; the last one counts."""
-    return context.with_certificate(order=order)
+def handle_new_certificate(context: Context, command: NewCertificate) -> Context:
+    """Queue a certificate from the scheduler for installation, replacing any that is waiting."""
+    return context.with_certificate(to_install=command)
 
 
-def take_expiry_request(context: Context, order: DescribeCertificates) -> Context:
-    """Note that the scheduler wants a report, and perhaps an early renewal."""
-    ask_at = context.now if order.renew else context.model.certificate.ask_at
-    return context.with_certificate(report_due=True, ask_at=ask_at)
+def handle_describe_certificates(context: Context, command: DescribeCertificates) -> Context:
+    """Record that the scheduler wants a CertificateReport, and perhaps an immediate renewal."""
+    request_at = context.now if command.renew else context.model.certificate.request_at
+    return context.with_certificate(report_due=True, request_at=request_at)
 
 
 def report_expiry(context: Context) -> Context:
     """Tell the scheduler when the certificates expire."""
-    model, read = context.model, event_of(context, ExpiryRead)
+    model = context.model
+    event = event_of(context, ExpiryRead)
     if model.task is None or not model.link.subscribed:
         return context
     report = CertificateReport(
         task_id=model.task.id,
-        expiry=read.expiry,
-        clock=read.clock,
+        expiry=event.expiry,
+        clock=event.clock,
         rejected_epoch=model.certificate.rejected_epoch,
     )
     return context.emit(SendMessage(data=encode(report)))
 
 
 def plan_certificate(context: Context) -> Context:
-    """Make a key, have it signed, install what comes, and ask for another one in time."""
-    model, known = context.model, context.model.certificate
-    if not wanted(model) or model.under_way(InstallCertificate):
+    """Generate a key, request a certificate for it, install that, and renew it in time."""
+    model = context.model
+    state = model.certificate
+    if not uses_tls(model) or model.under_way(InstallCertificate):
         return context
     assert model.task is not None
     assert model.spec is not None
-    if known.order is not None:
+    if state.to_install is not None:
         install = InstallCertificate(
-            certificate=known.order.certificate,
+            certificate=state.to_install.certificate,
             certificate_file=CERTIFICATE,
-            authorities=known.order.authorities,
+            authorities=state.to_install.authorities,
             authorities_file=AUTHORITIES,
             server_name=model.spec.members_name,
         )
         return context.ask(install)
-    # A report also shows that this task has the data, so it waits until that has been moved here.
-    if known.report_due and known.installed and not model.under_way(ReadExpiry, Prepare):
+    # The scheduler takes a report as proof that this task has the data, so wait until Prepare has
+    # moved the data here.
+    if state.report_due and state.installed and not model.under_way(ReadExpiry, Prepare):
         context = context.with_certificate(report_due=False).ask(ReadExpiry())
-    if context.now < known.ask_at:
-        return context.wake_by(known.ask_at)
-    if not known.public_key:
+    if context.now < state.request_at:
+        return context.wake_by(state.request_at)
+    if not state.public_key:
         return context.ask(MakeKey())
     if not model.link.subscribed:
         return context
     request = CertificateRequest(
-        task_id=model.task.id, epoch=model.record.epoch, public_key=known.public_key
+        task_id=model.task.id, epoch=model.record.epoch, public_key=state.public_key
     )
-    again = context.now + known.ask_again
-    context = context.with_certificate(ask_at=again).wake_by(again)
+    retry_at = context.now + state.retry_seconds
+    context = context.with_certificate(request_at=retry_at).wake_by(retry_at)
     return context.emit(SendMessage(data=encode(request)))
 
 
-def installed(context: Context, reason: str) -> Context:
-    """It is in its place; with a `reason` it could not be put there, and another one is asked
-    for."""
-    known = context.model.certificate
-    order = known.order
-    rejected = order.epoch if order is not None and distrusts(reason) else 0
-    context = context.with_certificate(order=None, rejected_epoch=rejected, report_due=True)
-    if reason or order is None:
+def handle_install_result(context: Context, error: str) -> Context:
+    """Schedule the renewal of an installed certificate, or another request if there is an error."""
+    state = context.model.certificate
+    received = state.to_install
+    rejected_epoch = received.epoch if received is not None and distrusts(error) else 0
+    context = context.with_certificate(
+        to_install=None, rejected_epoch=rejected_epoch, report_due=True
+    )
+    if error or received is None:
         # The previous certificate stays valid for a long time, unless the CA has expired.
-        pause = ASK_AGAIN_MOST if known.installed else known.ask_again
-        return context.with_certificate(ask_at=context.now + pause).update(
-            remark=f"a certificate cannot be used: {reason}"
+        pause = MAX_RETRY_SECONDS if state.installed else state.retry_seconds
+        return context.with_certificate(request_at=context.now + pause).update(
+            remark=f"a certificate cannot be used: {error}"
         )
-    again = min(max(ASK_AGAIN, RENEW_AGAIN * order.renew_after), ASK_AGAIN_MOST)
-    said = "renewed" if known.installed else "installed"
+    retry_seconds = min(
+        max(MIN_RETRY_SECONDS, RENEWAL_RETRY_SHARE * received.renew_after), MAX_RETRY_SECONDS
+    )
+    verb = "renewed" if state.installed else "installed"
     return context.with_certificate(
-        installed=True, ask_at=context.now + order.renew_after, ask_again=again
-    ).update(remark=f"{said} the member's certificate")
+        installed=True, request_at=context.now + received.renew_after, retry_seconds=retry_seconds
+    ).update(remark=f"{verb} the member's certificate")

@@ -1,6 +1,6 @@
-"""What the executor's core may ask of the outside: frozen values, each with its duty.
+"""The commands that the executor's controller sends to its adapters.
 
-Every command ends in one event (see `ports.CommandPort`).
+Each command completes with exactly one event (see `ports.CommandPort`).
 """
 
 from __future__ import annotations
@@ -17,26 +17,27 @@ from etcdmesos.statemachine.step import Command, Paced
 
 @frozen(kw_only=True)
 class Subscribe(Paced):
-    """Subscribe at the agent, naming what it has taken and not acknowledged yet.
+    """Subscribe to the agent, and list the updates that it has accepted but not acknowledged.
 
-    Nothing else: an agent looks at an update that is sent, and refuses a bad one; by a bad one that
-    is named here its process ends.
+    No other update may be listed.  The agent validates an update that is sent to it and rejects an
+    invalid one, but an invalid update in this list crashes the agent.
 
-    One attempt: ends in Subscribed, or in Disconnected.  The adapter never subscribes by itself.
+    This is a single attempt, which results in Subscribed or Disconnected.  The adapter never
+    subscribes on its own.
     """
 
     tasks: tuple[str, ...]
-    """The TaskInfos (JSON) of tasks none of whose updates was acknowledged."""
+    """The TaskInfos (JSON) of the tasks for which no update has been acknowledged."""
     updates: tuple[Update, ...]
 
 
 @frozen(kw_only=True)
 class SendUpdate(Paced):
-    """Hand one status update to the agent.
+    """Send one status update to the agent.
 
-    Only one is under way at a time, or a later state could overtake an earlier one.  Done means
-    that the agent took the call; it has stored the update once UpdateAcknowledged comes.  Ends in
-    UpdateRefused when it never will.
+    Only one is in progress at a time, or a later state could overtake an earlier one.  CommandDone
+    means that the agent accepted the call, and UpdateAcknowledged that it has stored the update.
+    The result is UpdateRefused if the agent will never accept it.
     """
 
     update: Update
@@ -44,9 +45,9 @@ class SendUpdate(Paced):
 
 @frozen(kw_only=True)
 class SendMessage(Command):
-    """Hand a framework message to the agent, for the scheduler.
+    """Send a framework message to the scheduler through the agent.
 
-    Mesos delivers it at most once; a scheduler that misses it asks again.
+    Mesos delivers it at most once.  A scheduler that misses it asks again.
     """
 
     data: bytes
@@ -57,31 +58,31 @@ class SendMessage(Command):
 
 @frozen(kw_only=True)
 class MakeKey(Command):
-    """Make the member's private key, which never leaves this machine.  Ends in KeyMade."""
+    """Generate the member's private key, which never leaves this machine.  Results in KeyMade."""
 
-    longest_pause = 1.0  # nothing works without one
+    longest_pause = 1.0  # nothing works without a key
 
 
 @frozen(kw_only=True)
 class InstallCertificate(Paced):
-    """Put a certificate where etcd reads it, and be the member from now on.
+    """Write a certificate where etcd reads it, and use it as the executor's TLS identity.
 
-    Failed means that it is not for our key, or damaged: what was there before stays.
+    This fails if the certificate is damaged or is for another key.  The previous one then stays.
     """
 
     certificate: str
-    """PEM, as the authorities."""
+    """The certificate in PEM, like `authorities`."""
     certificate_file: str
-    """Below the sandbox."""
+    """The path relative to the sandbox."""
     authorities: str
     authorities_file: str
     server_name: str
-    """What the certificates of all members are for."""
+    """The name that is in the certificates of all members."""
 
 
 @frozen(kw_only=True)
 class ReadExpiry(Paced):
-    """Read the clock, and when the installed certificates expire.  Ends in ExpiryRead."""
+    """Read the clock and the expiry of the installed certificates.  Results in ExpiryRead."""
 
 
 # etcd
@@ -92,30 +93,31 @@ class OwnData:
     """A member's data, in the sandbox of an earlier task."""
 
     sandbox: str
-    """Its path on the agent, or below the agent's work directory."""
+    """The earlier sandbox's path on the agent.  It may be relative to the agent's work
+    directory."""
     member_id: str
-    """etcd's id of the member, as the data has it; "" where it was never known."""
+    """etcd's member id in that data.  Empty if it was never known."""
     new_sandbox: str = ""
     """The path of this task's sandbox on the agent.  It has another path inside an image."""
 
 
 @frozen(kw_only=True)
 class Prepare(Command):
-    """Look whether etcd can be started here, and make its data directory; or take the member's own
-    data over, once nothing else is in the way.
+    """Check that etcd can start here, then create its data directory or take over its earlier data.
 
-    Asked once, before the first start.  Ends in EtcdPrepared; in DataMissing; or in a failure that
-    says what is in the way, and may pass: nothing was started then, and the data is where it was.
+    This is sent once, before the first start.  It results in EtcdPrepared, DataMissing, or a
+    failure that names a blocker, which may be temporary.  After a failure, nothing was started and
+    the data has not moved.
     """
 
     data_directory: str
-    """Below the sandbox.  Must not exist, or be empty."""
+    """The path relative to the sandbox.  It must be empty or not exist."""
     host: str
     ports: tuple[int, ...]
     room_bytes: int
     """Disk space that must be free, unless there is data already."""
     own_data: OwnData | None = None
-    """None for a member that begins without any."""
+    """None for a member that starts without data."""
 
 
 @frozen(kw_only=True)
@@ -129,21 +131,21 @@ class AwaitedPeer:
 
 @frozen(kw_only=True)
 class StartEtcd(Command):
-    """Start etcd with these arguments.  Only while no etcd of ours runs.
+    """Start etcd with these arguments.  This is allowed only while this executor runs no etcd.
 
-    Ends in EtcdStarted (and then, whenever that is, EtcdExited) or in a failure: nothing runs.
+    It results in EtcdStarted, which EtcdExited follows eventually.  After a failure, nothing runs.
     """
 
     run: int
     arguments: tuple[str, ...]
     memory: int = 0
-    """Bytes that it should stay below; 0: as many as it likes."""
+    """The number of bytes that etcd should stay below, or 0 for no limit."""
     after: AwaitedPeer | None = None
 
 
 @frozen(kw_only=True)
 class SignalEtcd(Command):
-    """Send this signal to etcd.  Done means sent; what it leads to is EtcdExited."""
+    """Send a signal to etcd.  CommandDone only means that it was sent; EtcdExited follows later."""
 
     run: int
     signal: int
@@ -151,7 +153,7 @@ class SignalEtcd(Command):
 
 @frozen(kw_only=True)
 class ProbeMember(Paced):
-    """Ask our own etcd for its Status.  Ends in MemberProbed or a failure."""
+    """Request the Status of this executor's etcd.  Results in MemberProbed or a failure."""
 
     run: int
     client_url: str
@@ -159,41 +161,41 @@ class ProbeMember(Paced):
 
 @frozen(kw_only=True)
 class SearchLog(Command):
-    """Look whether the log of our running etcd has what 3.7 can't read.  Ends in LogSearched."""
+    """Search the running etcd's log for entries that 3.7 cannot read.  Results in LogSearched."""
 
     data_directory: str
-    """Below the sandbox."""
+    """The path relative to the sandbox."""
     v2_store: bool = False
-    """Look for the v2 keys and requests that 3.6 refuses instead."""
+    """Whether to search for the v2 keys and requests that 3.6 refuses instead."""
 
 
 @frozen(kw_only=True)
 class ReadCopy(Paced):
-    """Read which data is in the data directory, whether or not etcd runs.  Ends in CopyRead."""
+    """Read which data is in the data directory, whether or not etcd runs.  Results in CopyRead."""
 
     data_directory: str
-    """Below the sandbox."""
+    """The path relative to the sandbox."""
 
 
 @frozen(kw_only=True)
 class FetchTool(Command):
-    """Have the tool in the sandbox, before any order needs it."""
+    """Download the restore tool into the sandbox before a reseed needs it."""
 
     tool: Tool
 
 
-# Reseeding.  All paths are below the sandbox.  What is spare makes room for what is written, and is
-# told by KeptRemoved before the command ends.
+# Reseeding.  All paths are relative to the sandbox.  A command may delete the files in its `room`
+# to free space, and reports them in KeptRemoved before it completes.
 
 
 @frozen(kw_only=True)
 class Room:
-    """What the container's disk may hold, and what may go to keep within that."""
+    """The container's disk limit, and the files that may be deleted to stay within it."""
 
     limit: int = 0
-    """Of all in the sandbox, in bytes; 0 when not known."""
+    """The limit for the whole sandbox in bytes, or 0 if it is unknown."""
     spare: tuple[str, ...] = ()
-    """Snapshots that may be deleted whenever space is short, the first to go first."""
+    """Snapshots that may be deleted whenever space is short, in the order of deletion."""
     set_aside: tuple[str, ...] = ()
     """Data directories, in the same order.  They may be the only copy of acknowledged writes, so
     they are deleted only if the agent would otherwise kill the container for exceeding `limit`."""
@@ -201,30 +203,30 @@ class Room:
 
 @frozen(kw_only=True)
 class SaveSnapshot(Paced):
-    """Save a snapshot of our running etcd.  Ends in SnapshotSaved or a failure: no such file."""
+    """Save a snapshot of the running etcd.  Results in SnapshotSaved; a failure leaves no file."""
 
     generation: int
     client_url: str
     path: str
     data_directory: str = ""
-    """If its database does not change meanwhile, that file is copied, which is faster."""
+    """If the database there does not change meanwhile, its file is copied, which is faster."""
     user_token: str = field(default="", repr=False)
     room: Room = Room()
 
 
 @frozen(kw_only=True)
 class ReadLog(Paced):
-    """Read where the log of the stopped member ends.  Ends in LogRead or a failure."""
+    """Read the last position in the stopped member's log.  Results in LogRead or a failure."""
 
     data_directory: str
 
 
 @frozen(kw_only=True)
 class RunCopy(Paced):
-    """Run a copy of the stopped member's data, and save a snapshot that has its whole log applied.
+    """Run etcd on a copy of the stopped member's data, and save a snapshot with the whole log.
 
-    Changes nothing in the data.  The copy's etcd is reaped, and the copy removed, when it ends: in
-    SnapshotSaved or in a failure.
+    The member's data is not changed.  This results in SnapshotSaved or a failure.  In both cases,
+    the copy's etcd has been reaped and the copy deleted.
     """
 
     generation: int
@@ -232,12 +234,12 @@ class RunCopy(Paced):
     copy_directory: str
     name: str
     applied_index: int
-    """For the SavedSnapshot: the member's own, since the copy's goes on beyond it."""
+    """The index for the SavedSnapshot.  It is the member's own, as the copy's runs past it."""
     path: str
     ports: tuple[int, ...] = ()
-    """The task's two, which the stopped member has left; the copy is at another address there."""
+    """The task's two ports, which are free now.  The copy listens on them at another address."""
     tls: tuple[str, ...] = ()
-    """etcd's options for it; none where the member has none."""
+    """etcd's TLS options.  Empty if the member does not use TLS."""
     room: Room = Room()
     tail: Tail | None = None
     """The part up to `applied_index` that is not known to be committed."""
@@ -245,9 +247,9 @@ class RunCopy(Paced):
 
 @frozen(kw_only=True)
 class FetchSnapshot(Paced):
-    """Fetch a backup's snapshot, and check its size, its SHA-256 and the hash it ends in.
+    """Download a backup's snapshot, and verify its size, its SHA-256 and the hash at its end.
 
-    Ends in SnapshotSaved or in a failure: no such file.
+    This results in SnapshotSaved.  A failure leaves no file.
     """
 
     generation: int
@@ -257,17 +259,17 @@ class FetchSnapshot(Paced):
     revision: int
     path: str
     seconds: float
-    """How long all of it may take."""
+    """The timeout for the whole download."""
     idle_seconds: float
-    """How long nothing may come."""
+    """The longest time without receiving data."""
     room: Room = Room()
 
 
 @frozen(kw_only=True)
 class WriteExtended(Paced):
-    """Fetch revisions of the change log, and write `snapshot` plus those to `path`.
+    """Download revisions of the change log, and write `snapshot` plus those to `path`.
 
-    Ends in SnapshotExtended or in a failure, which leaves `path` as it was.
+    This results in SnapshotExtended or a failure, which leaves `path` unchanged.
     """
 
     order: ExtendSnapshot
@@ -280,19 +282,19 @@ class WriteExtended(Paced):
 
 @frozen(kw_only=True)
 class RestoreSeed(Paced):
-    """Set the data aside and restore the snapshot where it was.  Only while no etcd of ours runs.
+    """Set the data aside and restore the snapshot in its place.  etcd must not be running.
 
-    Ends in SeedRestored, or in a failure: what was done is to be undone by PutBack.
+    This results in SeedRestored or a failure.  After a failure, PutBack must undo the partial work.
     """
 
     generation: int
     tool: Tool
     snapshot: str
     sha256: str
-    """Of the snapshot's file; another one is not restored."""
+    """The hash of the snapshot's file.  A file with another hash is not restored."""
     data_directory: str
     aside: str
-    """Where the data goes, unchanged.  Must not exist."""
+    """The path to which the data is moved unchanged.  It must not exist."""
     name: str
     peer_url: str
     token: str
@@ -302,21 +304,25 @@ class RestoreSeed(Paced):
 
 @frozen(kw_only=True)
 class PutBack(Paced):
-    """Undo what RestoreSeed did, as far as it came: what it made goes to `failed`, and what it set
-    aside comes back.  Done means that the data is as it was before."""
+    """Undo a complete or partial RestoreSeed.
+
+    The seed's data is moved to `failed`, and the original data is moved back from `aside`.
+    CommandDone means that the data is as it was before.
+    """
 
     data_directory: str
     aside: str
     failed: str
     remove: tuple[str, ...]
-    """Failed seeds of earlier attempts that need not be kept any longer."""
+    """The failed seeds of earlier attempts that can be deleted."""
 
 
 @frozen(kw_only=True)
 class RemoveKept(Paced):
-    """Remove what is not needed any longer: files and folders, none of them the member's data.
+    """Delete files and folders that reseeds left.  None of them is the member's current data.
 
-    And of what is spare as much as etcd needs to go on writing, which is told by KeptRemoved.
+    This also deletes as much of `room` as etcd needs to keep writing, and reports that in
+    KeptRemoved.
     """
 
     paths: tuple[str, ...]
@@ -325,11 +331,11 @@ class RemoveKept(Paced):
 
 @frozen(kw_only=True)
 class CancelWork(Command):
-    """End the RunCopy, FetchSnapshot, WriteExtended or RestoreSeed in progress; it then fails."""
+    """Make the RunCopy, FetchSnapshot, WriteExtended or RestoreSeed in progress stop and fail."""
 
 
 WORK = (ReadLog, RunCopy, FetchSnapshot, WriteExtended, RestoreSeed, PutBack)
-"""What is done on a stopped member's data, one after the other."""
+"""The commands that work on a stopped member's data.  Only one runs at a time."""
 
 
 # Backups
@@ -337,24 +343,25 @@ WORK = (ReadLog, RunCopy, FetchSnapshot, WriteExtended, RestoreSeed, PutBack)
 
 @frozen(kw_only=True)
 class SendBackup(Paced):
-    """Stream a snapshot of our running etcd, or one that was kept, the way in.  One at a time.
+    """Stream a snapshot of the running etcd, or a saved snapshot, to the upload target `way`.
 
-    Ends in BackupSent or a failure, with BackupMoved now and then before.
+    Only one upload runs at a time.  It reports its progress periodically in BackupMoved, and
+    results in BackupSent or a failure.
     """
 
     name: str
     client_url: str
     way: UploadTarget
     seconds: float
-    """How long all of it may take."""
+    """The timeout for the whole upload."""
     idle_seconds: float
-    """How long nothing may move."""
+    """The longest time without progress."""
     kept: Kept | None = None
     user_token: str = field(default="", repr=False)
 
 
 @frozen(kw_only=True)
 class StopBackup(Command):
-    """Have the one of that name, if it is under way, end in a failure."""
+    """Make the named backup stop and fail, if it is in progress."""
 
     name: str

@@ -1,6 +1,7 @@
-"""The entry to the executor's core, `Controller.step`, and what its chart can name.
+"""The executor's entry point, `Controller.step`, with its chart's conditions and its invariants.
 
-Nothing else changes a model.  An event's way through the chart is in `statemachine/controller.py`.
+Only a step changes the model.  `statemachine/controller.py` describes how an event passes through
+the chart.
 """
 
 from __future__ import annotations
@@ -35,12 +36,12 @@ from etcdmesos.executor.commands import (
     StartEtcd,
     WriteExtended,
 )
-from etcdmesos.executor.crashes import REMOVED, crashes_now, holds_data
+from etcdmesos.executor.crashes import REMOVED, count_crash, holds_data
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
-from etcdmesos.executor.holding import to_be_stopped
+from etcdmesos.executor.holding import etcd_must_not_run
 from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Process
 from etcdmesos.executor.settings import RESTARTS_MAX, Settings
-from etcdmesos.executor.termination import spec_problem
+from etcdmesos.executor.termination import launch_blocker
 from etcdmesos.protocol.member_spec import of_a_drain
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.asking import under_way
@@ -49,136 +50,148 @@ from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Event, Step
 
-# Conditions of `statecharts/executor.yaml`: predicates on what is known, one sentence each.
+# The conditions of `statecharts/executor.yaml`
 
 
 def task_understood(context: Context) -> bool:
-    """The task's data describes a member, of no older epoch than one seen before."""
-    return not spec_problem(context)
+    """Return whether the launched task describes a member, and its epoch is not outdated."""
+    return not launch_blocker(context)
 
 
 def our_task(context: Context) -> bool:
-    """The KILL names our task."""
-    task, event = context.model.task, context.event
+    """Return whether the KILL is for this executor's task."""
+    task = context.model.task
+    event = context.event
     return isinstance(event, KillAsked) and task is not None and task.id == event.task_id
 
 
 def agent_drained(context: Context) -> bool:
-    """The KILL comes of DRAIN_AGENT, and the scheduler replaces such a member first."""
-    event, spec = context.event, context.model.spec
+    """Return whether the KILL comes from DRAIN_AGENT and the member may serve until it is
+    replaced."""
+    event = context.event
+    spec = context.model.spec
     if not isinstance(event, KillAsked) or spec is None:
         return False
-    served = context.model.settings.serve_when_drained
-    return served and of_a_drain(event.grace_seconds, spec.grace_seconds)
+    may_serve = context.model.settings.serve_when_drained
+    return may_serve and of_a_drain(event.grace_seconds, spec.grace_seconds)
 
 
 def preparation_failed(context: Context) -> bool:
-    """What failed is the preparation."""
+    """Return whether the event reports that the Prepare command failed."""
     event = context.event
     return isinstance(event, CommandFailed) and isinstance(event.command, Prepare)
 
 
 def said_removed(context: Context) -> bool:
-    """etcd's last words were that it was removed from its cluster."""
+    """Return whether etcd logged before its exit that the member was removed from the cluster."""
     return isinstance(context.event, EtcdExited) and REMOVED in context.event.log_tail
 
 
 def data_gone(context: Context) -> bool:
-    """The member has been up, and its data directory holds no write-ahead log any more."""
+    """Return whether a member that has run before has exited and lost its write-ahead log."""
     event = context.event
     return isinstance(event, EtcdExited) and not event.data_kept and context.model.member_id != ""
 
 
 def restarts_used_up(context: Context) -> bool:
-    """This crash is one more than restarts are allowed for."""
-    return crashes_now(context).count > RESTARTS_MAX
+    """Return whether this crash exceeds the allowed number of restarts."""
+    return count_crash(context).count > RESTARTS_MAX
 
 
 def nothing_to_keep(context: Context) -> bool:
-    """The sandbox has no copy of the data, so Mesos may delete it."""
+    """Return whether the sandbox has no copy of the data, so that Mesos may delete it."""
     return not holds_data(context)
 
 
 def serving(context: Context) -> bool:
-    """etcd says of itself that it is a voter and knows a leader."""
+    """Return whether etcd reports that it is a voter and has a leader."""
     return context.model.etcd.serving_since is not None
 
 
 def must_stay_down(context: Context) -> bool:
-    """The member was removed, or its log is gone."""
+    """Return whether etcd must never restart, because the member was removed or its log is gone."""
     return context.model.outage is not None and context.model.outage.final
 
 
 def restart_due(context: Context) -> bool:
-    """The pause after a crash is over."""
+    """Return whether the pause after a crash is over."""
     return context.now >= context.model.crashes.restart_at
 
 
 def etcd_gone(context: Context) -> bool:
-    """There is no etcd of ours: none was started, or all were reaped."""
+    """Return whether no etcd process exists, and no operation is working on the data."""
     return context.model.etcd.process is Process.NONE and not context.model.under_way(*WORK)
 
 
 def must_not_run(context: Context) -> bool:
-    """The member is to be held, or a seed's data is to be set aside."""
-    return to_be_stopped(context.model)
+    """Return whether the member is held, is undoing a seed, or waits for a restore."""
+    return etcd_must_not_run(context.model)
 
 
 def may_run(context: Context) -> bool:
-    """Nothing holds the member; its own data is in its place, and no signal is on its way."""
-    model, etcd = context.model, context.model.etcd
-    if to_be_stopped(model) or model.under_way(*WORK):
+    """Return whether the member can leave the hold and run etcd.
+
+    Nothing may hold it or work on its data.  If etcd is still alive, it must not have received a
+    signal, and no signal may be in progress.
+    """
+    model = context.model
+    etcd = model.etcd
+    if etcd_must_not_run(model) or model.under_way(*WORK):
         return False
     pending = under_way(model.commands_asked)
-    signalling = any(isinstance(one, SignalEtcd) and one.run == etcd.run for one in pending)
+    signalling = any(
+        isinstance(command, SignalEtcd) and command.run == etcd.run for command in pending
+    )
     return etcd.process is Process.NONE or not (etcd.stopping or signalling)
 
 
 def held_fast(context: Context) -> bool:
-    """etcd is reaped, the member's own data is in its place, and its log was read."""
-    model, reseed = context.model, context.model.reseed
+    """Return whether the hold is complete: etcd is reaped, no undo is due, and the log was read."""
+    model = context.model
+    reseed = model.reseed
     ready = etcd_gone(context) and not reseed.undo and reseed.log_end is not None
     return ready and model.record.held is not None
 
 
 def copy_ordered(context: Context) -> bool:
-    """A copy of the data is to be run, a backup fetched, or the snapshot extended."""
+    """Return whether the scheduler wants a copy run, a backup downloaded, or a snapshot
+    extended."""
     return context.model.reseed.measuring or context.model.reseed.extend is not None
 
 
 def copy_over(context: Context) -> bool:
-    """That has ended, with or without a snapshot."""
+    """Return whether the work on a held member's snapshot has finished, successfully or not."""
     return not (copy_ordered(context) or context.model.under_way(*WORK))
 
 
 def seed_ordered(context: Context) -> bool:
-    """The snapshot is to be restored where the data is."""
+    """Return whether the scheduler wants the member's data replaced with the chosen snapshot."""
     return context.model.reseed.seed is not None
 
 
 def seed_unwanted(context: Context) -> bool:
-    """Another order came since the seed was."""
+    """Return whether a later command has cancelled the Seed command."""
     return context.model.reseed.seed is None
 
 
 def restore_failed(context: Context) -> bool:
-    """What failed is the restoring of the seed."""
+    """Return whether the event reports that restoring the seed failed."""
     event = context.event
     return isinstance(event, CommandFailed) and isinstance(event.command, RestoreSeed)
 
 
 def nothing_to_report(context: Context) -> bool:
-    """There is no task to say anything about."""
+    """Return whether the executor has no task, and therefore no status to report."""
     return context.model.task is None
 
 
 def agent_given_up(context: Context) -> bool:
-    """The agent will not take this executor back."""
+    """Return whether the executor has stopped waiting for the agent to accept it again."""
     return given_up(context.model, context.now)
 
 
 def last_word_heard(context: Context) -> bool:
-    """The agent has acknowledged the last update, or waiting for that makes no sense any more."""
+    """Return whether the final update was acknowledged, or the executor has stopped waiting."""
     model = context.model
     if given_up(model, context.now):
         return True
@@ -191,24 +204,25 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(agent, backups, certificates, copies, crashes, holding, observe, orders, plans, snapshots),
     termination,
 )
-"""What `statecharts/executor.yaml` has done; each is defined with its subject."""
+"""The actions that `statecharts/executor.yaml` can name.  Each is in the module of its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()
-"""What it asks: the functions above."""
+"""The conditions that the chart can name, which are the functions above."""
 
 CHART = "executor"
 
 
 def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
-    """Raises InvariantBroken when `step` must not be let out.
+    """Raise InvariantBroken if `step` is unsafe and its commands must not be sent.
 
-    A second line of defence, written from its invariants and not from the plans.
+    This is a second line of defence.  It is written from the invariants, independently of the
+    plans.
     """
     model = step.model
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
-    if starts and (starts[0].run != model.etcd.reaped + 1 or len(starts) > 1):
+    if starts and (starts[0].run != model.etcd.last_reaped_run + 1 or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started while the first is running")
-    removed = model.outage is not None and model.outage.final
-    if starts and (removed or model.ending is not None):
+    retired = model.outage is not None and model.outage.final
+    if starts and (retired or model.ending is not None):
         raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
     running = model.etcd.process is not Process.NONE or model.under_way(*WORK)
     if running and any(update.last for update in model.updates):
@@ -221,46 +235,53 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
             _check_seed(model, command)
 
 
-def _check_hold(step: Step[Model, ExecutorRecord], starts: bool) -> None:
+def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
+    """Raise InvariantBroken if the step would violate a hold, or use data that is already in
+    use."""
     model = step.model
-    if starts and model.record.held is not None:
+    if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
-    if starts and (model.reseed.undo or model.under_way(*WORK)):
+    if starts_etcd and (model.reseed.undo or model.under_way(*WORK)):
         raise InvariantBroken("etcd would be started on data that another operation is using")
-    if starts and model.spec is not None and model.spec.restores:
+    if starts_etcd and model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")
     work = [command for command in step.commands if isinstance(command, WORK)]
     if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
         raise InvariantBroken("an operation would start on data that is in use")
-    runs = [one for one in work if isinstance(one, RunCopy | FetchSnapshot | WriteExtended)]
-    if runs and model.record.held is None:
+    needs_hold = [
+        command for command in work if isinstance(command, RunCopy | FetchSnapshot | WriteExtended)
+    ]
+    if needs_hold and model.record.held is None:
         raise InvariantBroken("etcd would run on a copy of a member that is not held")
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:
-    record, chosen = model.record, model.reseed.snapshot_of(command.sha256)
+    """Raise InvariantBroken unless the seed was requested and recorded, and has the right
+    snapshot."""
+    record = model.record
+    chosen = model.reseed.find_snapshot(command.sha256)
     if record.held is None or record.seeded != command.generation:
         raise InvariantBroken("a seed would be restored without a hold, or before it is recorded")
     if chosen is None or chosen.path != command.snapshot:
         raise InvariantBroken("a seed would be restored from a snapshot other than the chosen one")
-    if model.reseed.seed_taken != command.generation:
+    if model.reseed.accepted_seed_generation != command.generation:
         raise InvariantBroken("a seed would be restored without a request from the scheduler")
 
 
 class Controller(controller.Controller[Context, Model, ExecutorRecord]):
-    """The executor's chart and the step function on it.  Holds no state of the executor."""
+    """The executor's chart and step function.  All state is in the model, not in this object."""
 
     context = Context
     check = staticmethod(check)
-    """The second line of defence; a subclass in the simulation does without it."""
+    """The check of the invariants.  A subclass in the simulation turns it off."""
 
     def __init__(self, definition: Definition | None = None) -> None:
-        """Raises BadChart when the chart (the shipped one by default) must not run."""
+        """Load the chart, by default the shipped one.  Raises BadChart if it is invalid."""
         functions = {**vars(events), **CONDITIONS, **ACTIONS}
         super().__init__(definition or read(CHART), invariants=[self.check], functions=functions)
 
     def start(self, settings: Settings, now: float, record: ExecutorRecord | None = None) -> Model:
-        """The model of an executor that knows nothing but what it kept on disk."""
+        """Return the initial model of an executor, which knows only its saved record."""
         return Model(
             settings=settings,
             phase=self.chart.definition.initial,
@@ -269,10 +290,12 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         )
 
     def _begin(self, model: Model, event: Event, now: float) -> Context:
+        """Start a step with an empty log message."""
         return super()._begin(model, event, now).update(remark="")
 
     def _finish(self, before: Model, context: Context) -> Step[Model, ExecutorRecord]:
-        # After a save that failed, the one before is still the last that was saved.
+        # After a failed save, `record_before` is still the last record that was saved.
+        """Finish the step.  Remember the previous record, and keep working while saves fail."""
         if context.model.record != before.record and not isinstance(context.event, SaveFailed):
             context = context.update(record_before=before.record)
         model = context.model

@@ -14,24 +14,26 @@ from etcdmesos.statemachine.context import event_of
 
 
 def plan_copy_report(context: Context) -> Context:
-    """Read the data directory if a scheduler has asked, but not while data is moved there."""
+    """Read the data directory if the scheduler waits for a CopyReport and no data is being
+    moved."""
     model = context.model
-    if not model.copy_asked or model.under_way(ReadCopy, Prepare, RestoreSeed, PutBack):
+    if not model.copy_report_due or model.under_way(ReadCopy, Prepare, RestoreSeed, PutBack):
         return context
-    context = context.update(copy_asked=False)
+    context = context.update(copy_report_due=False)
     if model.spec is None:  # the task was refused
-        return _report(context, CopyRead())
+        return _send_copy_report(context, CopyRead())
     return context.ask(ReadCopy(data_directory=model.data_directory))
 
 
 def report_copy(context: Context) -> Context:
-    """Tell the scheduler what was read."""
+    """Send a CopyReport with what was read from the data directory, or read it again if stale."""
     if context.model.under_way(RestoreSeed, PutBack):
-        return context.update(copy_asked=True)  # the data may have been moved during the read
-    return _report(context, event_of(context, CopyRead))
+        return context.update(copy_report_due=True)  # the data may have been moved during the read
+    return _send_copy_report(context, event_of(context, CopyRead))
 
 
-def _report(context: Context, read: CopyRead) -> Context:
+def _send_copy_report(context: Context, copy: CopyRead) -> Context:
+    """Send a CopyReport to the scheduler.  It is dropped if the executor is not subscribed."""
     model = context.model
     if model.task is None or not model.link.subscribed:
         return context
@@ -41,9 +43,9 @@ def _report(context: Context, read: CopyRead) -> Context:
         epoch=model.record.epoch,
         generation=max(model.record.generation, model.spec.generation if model.spec else 0),
         seeded=model.record.seeded,
-        cluster_id=read.cluster_id,
-        revision=read.revision,
-        members=read.members if model.members_asked else (),
+        cluster_id=copy.cluster_id,
+        revision=copy.revision,
+        members=copy.members if model.members_requested else (),
         sandbox=model.settings.sandbox,
         down=outage.down.value if outage else "",
         reason=outage.reason if outage else "",

@@ -17,11 +17,11 @@ from etcdmesos.etcd.errors import last_words
 from etcdmesos.executor.events import CommandFailed, EtcdExited
 from etcdmesos.executor.model import Context, Crashes, Outage, Process
 from etcdmesos.executor.settings import (
+    CRASH_RESET_SECONDS,
     RESTART_PAUSE_FIRST,
     RESTART_PAUSE_MAX,
     RESTART_PAUSE_MAX_ON_FULL_DISK,
     RESTARTS_MAX,
-    SERVED_WELL,
 )
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.asking import doubling
@@ -29,71 +29,84 @@ from etcdmesos.statemachine.context import event_of
 
 REMOVED = "the member has been permanently removed from the cluster"
 """The message of etcd 3.4 and 3.5.  A member logs it only about its own removal."""
-_NO_SPACE = ("no space left on device", "disk quota exceeded")
+_NO_SPACE_ERRORS = ("no space left on device", "disk quota exceeded")
 DATA_GONE = "the member's data is gone"
 
 
 def holds_data(context: Context) -> bool:
-    """Whether the sandbox has a copy: in the data directory, or left by a reseed."""
-    model, event = context.model, context.event
-    in_place = event.data_kept if isinstance(event, EtcdExited) else model.had_data
-    return in_place or bool(model.reseed.kept)
+    """Return whether the sandbox has a copy of the data, in the data directory or from a reseed."""
+    model = context.model
+    event = context.event
+    in_data_directory = event.data_kept if isinstance(event, EtcdExited) else model.had_data
+    return in_data_directory or bool(model.reseed.kept)
 
 
-def crashes_now(context: Context) -> Crashes:
-    """The crashes since etcd last served well, including the one that this event reports."""
-    since, before = context.model.etcd.serving_since, context.model.crashes
-    if since is not None and context.now - since >= SERVED_WELL:
-        before = Crashes()
-    count, full = before.count + 1, _lacked_space(context)
-    longest = RESTART_PAUSE_MAX_ON_FULL_DISK if full else RESTART_PAUSE_MAX
+def count_crash(context: Context) -> Crashes:
+    """Count the crash that this event reports, and compute when to restart etcd.
+
+    Earlier crashes are forgotten if etcd had been serving for a while.
+    """
+    serving_since = context.model.etcd.serving_since
+    earlier = context.model.crashes
+    if serving_since is not None and context.now - serving_since >= CRASH_RESET_SECONDS:
+        earlier = Crashes()
+    count = earlier.count + 1
+    disk_full = _crashed_on_full_disk(context)
+    max_pause = RESTART_PAUSE_MAX_ON_FULL_DISK if disk_full else RESTART_PAUSE_MAX
     return Crashes(
         count=count,
-        on_full_disk=before.on_full_disk + full,
-        restart_at=context.now + doubling(RESTART_PAUSE_FIRST, longest, count),
+        on_full_disk=earlier.on_full_disk + disk_full,
+        restart_at=context.now + doubling(RESTART_PAUSE_FIRST, max_pause, count),
     )
 
 
 def schedule_restart(context: Context) -> Context:
-    """Restart etcd after a pause that grows with every crash."""
-    crashes, crash, outage = crashes_now(context), crash_of(context), None
-    if _lacked_space(context):
-        outage = Outage(down=Down.DISK_FULL, reason=f"the disk is full: {crash}")
+    """Schedule a restart after a pause that grows with every crash, and record any outage."""
+    crashes = count_crash(context)
+    description = describe_crash(context)
+    outage = None
+    if _crashed_on_full_disk(context):
+        outage = Outage(down=Down.DISK_FULL, reason=f"the disk is full: {description}")
     elif crashes.count - crashes.on_full_disk > RESTARTS_MAX:
-        reason = f"{crash}; {crashes.count - 1} restarts have failed"
+        reason = f"{description}; {crashes.count - 1} restarts have failed"
         outage = Outage(down=Down.CRASHING, reason=reason)
     pause = crashes.restart_at - context.now
+    cause = outage.reason if outage else description
     return no_process(context).update(
         crashes=crashes,
         outage=outage,
         had_data=context.model.had_data or holds_data(context),
-        remark=f"{outage.reason if outage else crash}; restart {crashes.count} in {pause:.3g} s",
+        remark=f"{cause}; restart {crashes.count} in {pause:.3g} s",
     )
 
 
 def note_removed(context: Context) -> Context:
-    """A removed member never comes back."""
-    return _never_again(context, Down.REMOVED, "the member was removed from its cluster")
+    """Keep etcd down permanently, because a removed member can never rejoin its cluster."""
+    return _keep_down_permanently(context, Down.REMOVED, "the member was removed from its cluster")
 
 
 def note_data_gone(context: Context) -> Context:
-    """Without its log, the member would have forgotten its votes."""
-    return _never_again(context, Down.DATA_GONE, DATA_GONE)
+    """Keep etcd down permanently, because without its log it would have forgotten its votes."""
+    return _keep_down_permanently(context, Down.DATA_GONE, DATA_GONE)
 
 
-def _never_again(context: Context, down: Down, reason: str) -> Context:
+def _keep_down_permanently(context: Context, down: Down, reason: str) -> Context:
+    """Record that etcd has exited, with an outage that prevents any restart."""
     return no_process(context).update(outage=Outage(down=down, reason=reason), remark=reason)
 
 
-def _lacked_space(context: Context) -> bool:
-    """etcd's log may be on the full disk, too, so the log alone is not enough to tell."""
+def _crashed_on_full_disk(context: Context) -> bool:
+    """Return whether a full disk caused the crash that this event reports.
+
+    etcd's log may be on the full disk, too, so the error message alone is not enough to tell.
+    """
     event = context.event
-    full = isinstance(event, EtcdExited) and event.disk_full
-    return full or any(words in crash_of(context).lower() for words in _NO_SPACE)
+    disk_full = isinstance(event, EtcdExited) and event.disk_full
+    return disk_full or any(error in describe_crash(context).lower() for error in _NO_SPACE_ERRORS)
 
 
-def crash_of(context: Context) -> str:
-    """The crash that this event reports, in words."""
+def describe_crash(context: Context) -> str:
+    """Describe the exit or the failed start that this event reports."""
     if isinstance(context.event, EtcdExited):
         return f"etcd {how_it_ended(context.event.wait_status, context.event.log_tail)}"
     return f"etcd could not be started: {event_of(context, CommandFailed).reason}"
@@ -103,15 +116,15 @@ def how_it_ended(wait_status: int, log: str = "") -> str:
     """Describe an exit status.  For a failure, add the last error in etcd's log."""
     if wait_status < 0:
         return f"was killed by signal {-wait_status}"
-    said = last_words(log) if wait_status else ""
-    return f"exited with status {wait_status}" + (f" ({said})" if said else "")
+    error = last_words(log) if wait_status else ""
+    return f"exited with status {wait_status}" + (f" ({error})" if error else "")
 
 
 def no_process(context: Context) -> Context:
-    """Note that etcd is not running."""
+    """Record that etcd is not running, and forget the status of its last process."""
     return context.with_etcd(
         process=Process.NONE,
-        reaped=context.model.etcd.run,
+        last_reaped_run=context.model.etcd.run,
         pid=0,
         signalled=0,
         stopping=False,

@@ -1,6 +1,7 @@
-"""What the outside may tell the executor's core: frozen observations, grouped by who says them.
+"""The events that adapters send to the executor's controller, grouped by their source.
 
-The snake_case name of a class is its name in `statecharts/executor.yaml`.
+An event's name in `statecharts/executor.yaml` is its class name in snake_case.  `ends` names the
+command that the event completes.
 """
 
 from __future__ import annotations
@@ -59,14 +60,14 @@ __all__ = [
 
 @frozen(kw_only=True)
 class Subscribed(Event):
-    """The agent took our SUBSCRIBE, and with it the updates that it named."""
+    """The agent accepted the SUBSCRIBE call, and the updates that were listed in it."""
 
     ends = c.Subscribe
 
 
 @frozen(kw_only=True)
 class Disconnected(Event):
-    """There is no subscription (any more)."""
+    """The subscription failed or was lost."""
 
     ends = c.Subscribe
     reason: str
@@ -76,17 +77,17 @@ class Disconnected(Event):
 
 @frozen(kw_only=True)
 class TaskLaunched(Event):
-    """LAUNCH: the agent hands us a task."""
+    """The agent sent LAUNCH with a task."""
 
     task_id: str
     data: bytes
     task_info: str
-    """The whole TaskInfo as JSON, to be named again when subscribing."""
+    """The whole TaskInfo as JSON, which a later SUBSCRIBE call may have to include."""
 
 
 @frozen(kw_only=True)
 class KillAsked(Event):
-    """KILL.  `grace_seconds` is the call's own kill policy, None if it carries none."""
+    """The agent sent KILL.  `grace_seconds` is the call's kill policy, or None if it has none."""
 
     task_id: str
     grace_seconds: float | None
@@ -94,7 +95,7 @@ class KillAsked(Event):
 
 @frozen(kw_only=True)
 class ShutdownAsked(Event):
-    """The executor is to end: the agent's SHUTDOWN, or a signal.  `by` says which."""
+    """The executor must exit, because of the agent's SHUTDOWN or a signal.  `by` says which."""
 
     by: str
 
@@ -109,7 +110,7 @@ class UpdateAcknowledged(Event):
 
 @frozen(kw_only=True)
 class UpdateRefused(Event):
-    """The agent finds fault with the update with this uuid, and will never take it."""
+    """The agent rejected the update with this uuid, and will never accept it."""
 
     ends = c.SendUpdate
     uuid: str
@@ -118,7 +119,7 @@ class UpdateRefused(Event):
 
 @frozen(kw_only=True)
 class MessageReceived(Event):
-    """A framework message."""
+    """A framework message has arrived from the scheduler."""
 
     data: bytes
 
@@ -132,9 +133,9 @@ class KeyMade(Event):
 
     ends = c.MakeKey
     public_key: str
-    """PEM."""
+    """The public key in PEM."""
     key_file: str
-    """Where etcd finds the private one."""
+    """The file from which etcd reads the private key."""
 
 
 @frozen(kw_only=True)
@@ -152,21 +153,21 @@ class ExpiryRead(Event):
 
 @frozen(kw_only=True)
 class EtcdPrepared(Event):
-    """etcd can be started here; `version` is what its binary says of itself."""
+    """etcd can be started here.  `version` is the version that its binary reports."""
 
     ends = c.Prepare
     version: str
     memory: int = 0
-    """Bytes that this container may use; 0 where nothing enforces that."""
+    """The container's memory limit in bytes, or 0 if none is enforced."""
     listens_on: str = ""
-    """The address to listen on, where the agent's is that of a NAT before it."""
+    """The address to listen on, if the agent's address belongs to a NAT."""
     kept: tuple[str, ...] = ()
-    """What reseeds of earlier tasks left here, on a volume; oldest first."""
+    """The files that reseeds of earlier tasks left on the volume, oldest first."""
 
 
 @frozen(kw_only=True)
 class DataMissing(Event):
-    """The data that the member was to go on from is not there any more."""
+    """The data that the member should restart with no longer exists."""
 
     ends = c.Prepare
     reason: str
@@ -174,7 +175,7 @@ class DataMissing(Event):
 
 @frozen(kw_only=True)
 class EtcdStarted(Event):
-    """The process runs."""
+    """The etcd process has started."""
 
     run: int
     pid: int
@@ -182,11 +183,11 @@ class EtcdStarted(Event):
 
 @frozen(kw_only=True)
 class EtcdExited(Event):
-    """The process has ended and was reaped."""
+    """The etcd process has exited and was reaped."""
 
     run: int
     wait_status: int
-    """As Python has it: the exit status, or the negative number of a signal."""
+    """The exit status, or the negated number of a signal, as in Python's `returncode`."""
     log_tail: str
     """The last lines that this run wrote."""
     data_kept: bool = True
@@ -200,7 +201,7 @@ class EtcdExited(Event):
 
 @frozen(kw_only=True)
 class MemberProbed(Event):
-    """What our own etcd says of itself."""
+    """This executor's etcd has reported its status."""
 
     ends = c.ProbeMember
     run: int
@@ -209,14 +210,14 @@ class MemberProbed(Event):
 
 @frozen(kw_only=True)
 class LogSearched(Event):
-    """Why etcd 3.7 could not go on from our etcd's log; "" when it could."""
+    """The log was checked.  `obstacle` is why the newer etcd could not start on it, or empty."""
 
     obstacle: str
 
 
 @frozen(kw_only=True)
 class CopyRead(Event):
-    """Which data is in the data directory; "" and 0 for what is missing or unreadable."""
+    """The data directory was read.  A value that is missing or unreadable is empty or 0."""
 
     ends = c.ReadCopy
     cluster_id: str = ""
@@ -229,7 +230,7 @@ class CopyRead(Event):
 
 @frozen(kw_only=True)
 class BackupMoved(Event):
-    """How far the backup under way has come, in bytes."""
+    """The backup in progress has uploaded `sent` of `size` bytes."""
 
     name: str
     sent: int
@@ -238,7 +239,7 @@ class BackupMoved(Event):
 
 @frozen(kw_only=True)
 class BackupSent(Event):
-    """The target has taken all of it, and the snapshot's own hash was right."""
+    """The target accepted the whole backup, and the snapshot's embedded hash was correct."""
 
     ends = c.SendBackup
     name: str
@@ -246,7 +247,7 @@ class BackupSent(Event):
     sha256: str
     tags: tuple[str, ...]
     revision: int
-    """etcd's, right before."""
+    """etcd's revision just before the snapshot."""
     term: int
 
 
@@ -255,17 +256,17 @@ class BackupSent(Event):
 
 @frozen(kw_only=True)
 class SnapshotSaved(Event):
-    """A snapshot lies in the sandbox, its hash checked."""
+    """A snapshot was saved in the sandbox, and its hash was verified."""
 
     generation: int
-    """Of the attempt for which it was asked."""
+    """The generation of the attempt that requested the snapshot."""
     of_copy: bool
-    """Of a copy of the stopped member's data, or of a backup; not of our running etcd."""
+    """True if it comes from a copy of the data or from a backup, and not from the running etcd."""
     snapshot: SavedSnapshot
 
     @property
     def ends(self) -> type[Command] | tuple[type[Command], ...]:  # type: ignore[override]
-        """Others know it by their class."""
+        """Return the commands that this event may complete, which depend on `of_copy`."""
         return (c.RunCopy, c.FetchSnapshot) if self.of_copy else c.SaveSnapshot
 
 
@@ -279,7 +280,7 @@ class SnapshotExtended(Event):
 
 @frozen(kw_only=True)
 class LogRead(Event):
-    """Where the stopped member's log ends."""
+    """The last position in the stopped member's log was read."""
 
     ends = c.ReadLog
     end: LogEnd
@@ -287,7 +288,7 @@ class LogRead(Event):
 
 @frozen(kw_only=True)
 class SeedRestored(Event):
-    """The data was set aside, and the snapshot restored where it was."""
+    """The data was set aside, and the snapshot was restored in its place."""
 
     ends = c.RestoreSeed
     generation: int
@@ -295,6 +296,6 @@ class SeedRestored(Event):
 
 @frozen(kw_only=True)
 class KeptRemoved(Event):
-    """What was spare has gone, because the container's disk had no room beside it."""
+    """Files that reseeds left were deleted, because the container's disk was short of space."""
 
     paths: tuple[str, ...]

@@ -1,7 +1,13 @@
-"""Holding a member: etcd stopped, its own data in its place, the end of its log known.
+"""Holds a member for a reseed, and deletes the files that reseeds leave in the sandbox.
 
-The record says so before etcd is stopped.  The same room undoes a seeding, since both end with a
-member that does not run on data of its own.
+A member is held when etcd is stopped, its own data is in place, and the end of its log is known.
+The hold is saved in the record before etcd is stopped.  The `holding` phase also undoes a seed,
+because that too ends with etcd stopped and the member's own data in place.
+
+A snapshot of data that is still in place only serves to compare members, so the newest ones are
+enough.  Data that was set aside may be the last copy of acknowledged writes.  It is deleted only
+when the scheduler says so, or if the agent would otherwise kill the container for its size.  A full
+disk is no reason to delete it.  Data that may still have to be moved back is never deleted.
 """
 
 from __future__ import annotations
@@ -24,86 +30,92 @@ ASIDE = "aside"
 
 
 def aside_path(model: Model, generation: int) -> str:
-    """Where the member's own data is while the seed of that generation is in its place."""
+    """Return where the member's original data is kept while this generation's seed replaces it."""
     assert model.spec is not None
     return f"{ASIDE}/{model.spec.name}-{generation}"
 
 
-# What is known
+# Updates of the model
 
 
-def to_be_stopped(model: Model) -> bool:
-    """Whether etcd must not run on what is there, or on nothing where a backup is to be."""
-    empty = model.spec is not None and model.spec.restores
-    return model.record.held is not None or model.reseed.undo or empty
+def etcd_must_not_run(model: Model) -> bool:
+    """Return whether the member is held, is undoing a seed, or waits for a restore."""
+    awaits_restore = model.spec is not None and model.spec.restores
+    return model.record.held is not None or model.reseed.undo or awaits_restore
 
 
 def begin_holding(context: Context) -> Context:
-    """etcd is killed where its snapshot is here or none is needed, or what it runs on is given up;
-    otherwise it gets its grace to end.
+    """Start to stop etcd for a hold, and decide whether it gets a grace period.
 
-    Without quorum a graceful end waits up to 7 s for proposals that cannot be committed.  A kill
-    loses the commit index that etcd buffers until its next synced write (server/storage/wal:
-    `MustSync`), which proves that the last writes are committed.  A snapshot proves that, too.
+    Without a quorum, a graceful stop waits up to 7 s for proposals that cannot be committed.  A
+    kill loses the commit index that etcd buffers until its next synced write (server/storage/wal:
+    `MustSync`), which proves that the last writes are committed.  A snapshot proves that, too.  So
+    etcd is killed at once if there is a snapshot, if none is needed, or if a seed is being undone.
     """
-    model, reseed = context.model, context.model.reseed
+    model = context.model
+    reseed = model.reseed
     assert model.spec is not None
-    said = str(model.record.held) if model.record.held else "the seed is being undone"
-    at_once = reseed.snapshot is not None or reseed.undo or reseed.at_once
-    grace = 0.0 if at_once else model.spec.grace_seconds
+    reason = str(model.record.held) if model.record.held else "the seed is being undone"
+    kill_at_once = reseed.snapshot is not None or reseed.undo or reseed.at_once
+    grace = 0.0 if kill_at_once else model.spec.grace_seconds
     return context.with_reseed(snapshot_wanted=False).update(
-        kill_at=context.now + grace, remark=f"stopping etcd: {said}"
+        kill_at=context.now + grace, remark=f"stopping etcd: {reason}"
     )
 
 
 def take_log(context: Context) -> Context:
-    """Where the log of the stopped member ends."""
+    """Record where the stopped member's log ends, and the ids that were found in it."""
     end = event_of(context, LogRead).end
-    said = f"the member's log ends at commit index {end.commit_index}, term {end.term}"
+    message = f"the member's log ends at commit index {end.commit_index}, term {end.term}"
     context = context.update(
         cluster_id=end.cluster_id or context.model.cluster_id,
         member_id=end.member_id or context.model.member_id,
-        remark=said,
+        remark=message,
     )
     return context.with_reseed(log_end=end)
 
 
-def log_unread(context: Context, reason: str) -> Context:
-    """It is held all the same; nothing can be said of how far its data goes."""
-    said = f"the member's log cannot be read: {reason}"
-    return context.with_reseed(log_end=LogEnd(), failed="hold", reason=said).update(remark=said)
+def handle_unreadable_log(context: Context, reason: str) -> Context:
+    """Record that the log cannot be read.  The member is still held, at an unknown position."""
+    message = f"the member's log cannot be read: {reason}"
+    return context.with_reseed(log_end=LogEnd(), failed="hold", reason=message).update(
+        remark=message
+    )
 
 
-def data_put_back(context: Context, command: PutBack) -> Context:
-    """The member's own data is in its place again."""
+def handle_seed_undone(context: Context, command: PutBack) -> Context:
+    """Reset the model to the member before the seed, now that its original data is back."""
     reseed = context.model.reseed
-    gone = {command.aside, command.failed, *command.remove}
-    kept = [path for path in reseed.kept if path not in gone]
+    stale_paths = {command.aside, command.failed, *command.remove}
+    kept = [path for path in reseed.kept if path not in stale_paths]
     if reseed.seed_ran:
         kept.append(command.failed)
-    if reseed.own is not None:
+    if reseed.original is not None:
         context = context.update(
-            spec=reseed.own.spec,
-            cluster_id=reseed.own.cluster_id,
-            member_id=reseed.own.member_id,
-            outage=reseed.own.outage,
-        ).with_reseed(snapshot=reseed.own.snapshot)
+            spec=reseed.original.spec,
+            cluster_id=reseed.original.cluster_id,
+            member_id=reseed.original.member_id,
+            outage=reseed.original.outage,
+        ).with_reseed(snapshot=reseed.original.snapshot)
     return (
         context.with_record(seeded=0)
-        .with_reseed(own=None, undo=False, seed_ran=False, kept=tuple(kept))
+        .with_reseed(original=None, undo=False, seed_ran=False, kept=tuple(kept))
         .update(remark="moved the member's original data back")
     )
 
 
-def not_put_back(context: Context, reason: str) -> Context:
-    """No etcd runs, on whichever data; tried again at the next order."""
-    said = f"the data cannot be moved back: {reason}"
-    return context.with_reseed(undo_failed=True, failed="hold", reason=said).update(remark=said)
+def handle_undo_failure(context: Context, reason: str) -> Context:
+    """Record that a seed could not be undone.  etcd stays down, and the next command retries."""
+    message = f"the data cannot be moved back: {reason}"
+    return context.with_reseed(undo_failed=True, failed="hold", reason=message).update(
+        remark=message
+    )
 
 
 def let_run(context: Context) -> Context:
-    """Nothing keeps etcd from running on the data that is there."""
-    reseed, outage = context.model.reseed, context.model.outage
+    """Clear the state of the hold and earlier crashes, so that etcd can start again."""
+    reseed = context.model.reseed
+    outage = context.model.outage
     return context.with_reseed(
         snapshot=None if reseed.released else reseed.snapshot,
         log_end=None,
@@ -117,134 +129,147 @@ def let_run(context: Context) -> Context:
     )
 
 
-# What is asked for
+# Commands
 
 
 def plan_hold(context: Context) -> Context:
-    """Stop etcd, then put the member's own data back, then read its log: each once."""
-    model, reseed = context.model, context.model.reseed
+    """Take the next step of a hold: stop etcd, undo a seed if necessary, then read the log."""
+    model = context.model
+    reseed = model.reseed
     assert model.spec is not None
     if model.etcd.process is not Process.NONE:
         return plan_stop(context)
     if model.under_way(*WORK):
         return context
     if reseed.undo:
-        return context if reseed.undo_failed else context.ask(_undoing(model))
+        return context if reseed.undo_failed else context.ask(_undo_seed_command(model))
     if model.record.held is not None and reseed.log_end is None:
         return context.ask(ReadLog(data_directory=model.data_directory))
     return context
 
 
 def plan_cancel(context: Context) -> Context:
-    """End what is under way on the disk, if that can be ended early."""
+    """Cancel the operation on the stopped member's data, if one is in progress and can stop."""
     return context.ask(CancelWork(), every=1.0) if context.model.under_way(*WORK) else context
 
 
-def _undoing(model: Model) -> PutBack:
+def _undo_seed_command(model: Model) -> PutBack:
+    """Build the command that moves the original data back and deletes the oldest failed seeds."""
     reseed = model.reseed
-    assert reseed.own is not None
-    earlier = [path for path in reseed.kept if path.startswith(f"{ASIDE}/failed-")]
+    assert reseed.original is not None
+    failed_seeds = [path for path in reseed.kept if path.startswith(f"{ASIDE}/failed-")]
+    excess = max(0, len(failed_seeds) + 1 - FAILED_SEEDS_KEPT)  # this undo adds one
     return PutBack(
         data_directory=model.data_directory,
-        aside=aside_path(model, reseed.own.generation),
-        failed=f"{ASIDE}/failed-{reseed.own.generation}",
-        remove=tuple(earlier[: max(0, len(earlier) + 1 - FAILED_SEEDS_KEPT)]),
+        aside=aside_path(model, reseed.original.generation),
+        failed=f"{ASIDE}/failed-{reseed.original.generation}",
+        remove=tuple(failed_seeds[:excess]),
     )
 
 
-# What is kept in the sandbox, and what of it goes.  A snapshot of data that are in their place is
-# no more than a measurement: the newest are enough.  What was set aside may be all that is left of
-# acknowledged writes; it goes when the scheduler says so, or if the agent would otherwise kill the
-# container for its size.  A full disk is no reason.  What could still be put back never goes.
+# Deleting the files that reseeds leave
 
 
-def take_discard(context: Context, order: Discard) -> Context:
-    """Let go of what is old, while the member serves and no seed of it waits for its verdict."""
-    model, record = context.model, context.model.record
-    context = context.with_reseed(answer_due=True)
-    if model.phase != "running" or record.held is not None or record.seeded > order.in_force:
+def handle_discard(context: Context, command: Discard) -> Context:
+    """Mark the files of old reseeds for deletion, as the scheduler requests.
+
+    Nothing is marked unless the member serves, or while its seed may still be undone.
+    """
+    model = context.model
+    record = model.record
+    context = context.with_reseed(report_due=True)
+    if model.phase != "running" or record.held is not None or record.seeded > command.in_force:
         return context
-    # What was seeded for the cluster in force is the member's own by now.
-    judged = context.with_record(seeded=0).with_reseed(own=None)
-    return _to_remove(judged, _free(judged.model, order.before, model.reseed.kept))
+    # Data that was seeded for the current cluster is now the member's own data.
+    context = context.with_record(seeded=0).with_reseed(original=None)
+    return _mark_for_deletion(
+        context, _unused_paths(context.model, command.before, model.reseed.kept)
+    )
 
 
-def old_snapshots(context: Context) -> Context:
-    """Let go of snapshots that newer ones replace."""
+def discard_old_snapshots(context: Context) -> Context:
+    """Mark the snapshots of all but the newest generations for deletion."""
     model = context.model
     snapshots = [path for path in model.reseed.kept if path.startswith(f"{FOLDER}/")]
-    return _to_remove(context, _free(model, oldest_to_keep(snapshots), snapshots))
+    return _mark_for_deletion(context, _unused_paths(model, oldest_to_keep(snapshots), snapshots))
 
 
-def _free(model: Model, before: int, paths: Iterable[str]) -> tuple[str, ...]:
-    """Those of `paths` of generations below `before` that nothing is to be made of."""
+def _unused_paths(model: Model, before: int, paths: Iterable[str]) -> tuple[str, ...]:
+    """Return the paths of generations below `before`, except snapshots that may become a seed."""
     reseed = model.reseed
-    own = reseed.own.snapshot if reseed.own is not None else None
-    needed = {snapshot.path for snapshot in (reseed.snapshot, reseed.extended, own) if snapshot}
-    return tuple(p for p in paths if 0 < generation_of(p) < before and p not in needed)
+    original = reseed.original.snapshot if reseed.original is not None else None
+    needed = {
+        snapshot.path for snapshot in (reseed.snapshot, reseed.extended, original) if snapshot
+    }
+    return tuple(path for path in paths if 0 < generation_of(path) < before and path not in needed)
 
 
-def _to_remove(context: Context, paths: tuple[str, ...]) -> Context:
-    old = context.model.reseed.old
-    return context.with_reseed(old=(*old, *(path for path in paths if path not in old)))
+def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
+    marked = context.model.reseed.to_delete
+    return context.with_reseed(to_delete=(*marked, *(path for path in paths if path not in marked)))
 
 
-def room_of(model: Model) -> Room:
-    """What the container's disk may hold, and what may go for it: the oldest first."""
+def reclaimable_space(model: Model) -> Room:
+    """Return the container's disk limit, and the files that may be deleted for it, oldest first."""
     assert model.task is not None
-    reseed, order = model.reseed, model.backing_up.order
-    needed = {order.kept.path} if isinstance(order, BackupKept) else set()
-    if reseed.own is not None:
-        needed.add(aside_path(model, reseed.own.generation))
-    spare = [
+    reseed = model.reseed
+    backup = model.backup.command
+    needed = {backup.kept.path} if isinstance(backup, BackupKept) else set()
+    if reseed.original is not None:
+        needed.add(aside_path(model, reseed.original.generation))
+    deletable = [
         path
-        for path in _free(model, model.record.generation + 1, reseed.kept)
+        for path in _unused_paths(model, model.record.generation + 1, reseed.kept)
         if path not in needed
     ]
-    spare.sort(key=generation_of)
+    deletable.sort(key=generation_of)
     return Room(
         limit=model.task.disk_bytes,
-        spare=tuple(path for path in spare if path.startswith(f"{FOLDER}/")),
-        set_aside=tuple(path for path in spare if path.startswith(f"{ASIDE}/")),
+        spare=tuple(path for path in deletable if path.startswith(f"{FOLDER}/")),
+        set_aside=tuple(path for path in deletable if path.startswith(f"{ASIDE}/")),
     )
 
 
 def plan_removal(context: Context) -> Context:
-    """Remove what is old, and look now and then whether the rest has room beside a database that
-    grows; once nothing else is done on the disk."""
+    """Delete the marked files, and check periodically that the rest fit as the database grows.
+
+    This waits while another operation works on the disk.
+    """
     reseed = context.model.reseed
     if context.model.under_way(RemoveKept, *WORK):
         return context
-    room = room_of(context.model)
-    if not reseed.old:
-        if not room.limit or not (room.spare or room.set_aside):
+    space = reclaimable_space(context.model)
+    if not reseed.to_delete:
+        if not space.limit or not (space.spare or space.set_aside):
             return context
-        if context.now < reseed.look_at:
-            return context.wake_by(reseed.look_at)
-    return context.with_reseed(look_at=context.now + ROOM_LOOK_EVERY).ask(
-        RemoveKept(paths=reseed.old, room=room)
+        if context.now < reseed.space_check_at:
+            return context.wake_by(reseed.space_check_at)
+    return context.with_reseed(space_check_at=context.now + ROOM_LOOK_EVERY).ask(
+        RemoveKept(paths=reseed.to_delete, room=space)
     )
 
 
 def take_removed(context: Context) -> Context:
-    """The container's disk had no room for it."""
-    paths, own = event_of(context, KeptRemoved).paths, context.model.reseed.own
-    if own is not None and own.snapshot is not None and own.snapshot.path in paths:
-        # The seed is restored from the extended snapshot.
-        context = context.with_reseed(own=evolve(own, snapshot=None))
-    return _without(context, paths, "deleted to free space")
+    """Forget the files that were deleted because the container's disk was short of space."""
+    paths = event_of(context, KeptRemoved).paths
+    original = context.model.reseed.original
+    if original is not None and original.snapshot is not None and original.snapshot.path in paths:
+        # The original snapshot may be deleted while the seed is restored from the extended one.
+        context = context.with_reseed(original=evolve(original, snapshot=None))
+    return _forget_deleted(context, paths, "deleted to free space")
 
 
-def _without(context: Context, paths: tuple[str, ...], how: str) -> Context:
+def _forget_deleted(context: Context, paths: tuple[str, ...], log_prefix: str) -> Context:
+    """Remove deleted `paths` from the list of files that reseeds left, and log them."""
     kept = tuple(path for path in context.model.reseed.kept if path not in paths)
-    return context.with_reseed(kept=kept).update(remark=f"{how}: {', '.join(paths)}")
+    return context.with_reseed(kept=kept).update(remark=f"{log_prefix}: {', '.join(paths)}")
 
 
-def kept_removed(context: Context, command: RemoveKept, reason: str) -> Context:
-    """It is gone; or, with a reason, it stays until it is found to be old again."""
+def handle_deletion_result(context: Context, command: RemoveKept, error: str) -> Context:
+    """Forget the files that were deleted.  After an error, they stay until marked again."""
     reseed = context.model.reseed
-    old = tuple(path for path in reseed.old if path not in command.paths)
-    context = context.with_reseed(old=old)
-    if reason:
-        return context.update(remark=f"old snapshots and data cannot be deleted: {reason}")
-    return _without(context, command.paths, "removed") if command.paths else context
+    remaining = tuple(path for path in reseed.to_delete if path not in command.paths)
+    context = context.with_reseed(to_delete=remaining)
+    if error:
+        return context.update(remark=f"old snapshots and data cannot be deleted: {error}")
+    return _forget_deleted(context, command.paths, "removed") if command.paths else context

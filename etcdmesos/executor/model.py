@@ -1,6 +1,6 @@
-"""What the executor knows: one frozen value, and the context of the step that makes the next one.
+"""The executor's model, which is one immutable value, and the context in which a step changes it.
 
-No method here decides anything; what follows from the model is in the conditions and the plans.
+Nothing here makes decisions.  Those are in the chart's conditions and actions.
 """
 
 from __future__ import annotations
@@ -27,86 +27,88 @@ from etcdmesos.statemachine.context import Stateful, StepContext, changed
 
 
 class Process(enum.Enum):
-    """Whether there is an etcd of ours."""
+    """The state of this executor's etcd process."""
 
     NONE = "none"
-    """Never started, or reaped."""
+    """etcd was never started, or has been reaped."""
     ASKED = "asked"
-    """A start is under way: there may be one."""
+    """A start is in progress, so a process may exist."""
     ALIVE = "alive"
 
 
 @frozen(kw_only=True)
 class Link:
-    """The subscription at the agent."""
+    """The state of the subscription to the agent."""
 
     subscribed: bool = False
-    ever: bool = False
-    """Whether there was one before."""
+    ever_subscribed: bool = False
+    """Whether the executor has subscribed at least once."""
     reason: str = ""
-    """Why there is none."""
+    """Why the executor is not subscribed."""
     rejected: bool = False
-    """Whether the agent answered the last attempt, and does not know this executor."""
+    """Whether the agent answered the last attempt by saying that it does not know this executor."""
     down_since: float = 0.0
-    attempts: int = 0
-    """Failed ones since the last success."""
-    again_at: float = 0.0
+    failed_attempts: int = 0
+    """The number of failed attempts since the last successful one."""
+    retry_at: float = 0.0
 
 
 @frozen(kw_only=True)
 class Task:
-    """The task we were given."""
+    """The task that the agent sent to this executor."""
 
     id: str
     info: str
-    """The TaskInfo as it came, JSON."""
+    """The TaskInfo as it was received, in JSON."""
     disk_bytes: int = 0
-    """What the container's disk may hold; 0 when not known."""
+    """The container's disk limit, or 0 if it is unknown."""
     acknowledged: bool = False
-    """Whether the agent has acknowledged any update of it."""
+    """Whether the agent has acknowledged any status update of this task."""
 
 
 @frozen(kw_only=True, slots=False)
 class Etcd:
-    """Our etcd: its process, and what it last said.  Without slots, for `changed`."""
+    """The etcd process and its last reported status.  It has no slots, which `changed` needs."""
 
     process: Process = Process.NONE
     run: int = 0
-    """How often it was started; tells a late answer about an earlier process from a new one."""
-    reaped: int = 0
-    """The last run that is certain to be over."""
+    """The number of starts.  It distinguishes a late result of an earlier process from a new
+    one."""
+    last_reaped_run: int = 0
+    """The last run that has certainly exited."""
     pid: int = 0
     started_at: float = 0.0
     signalled: int = 0
-    """The last signal that was asked for this process."""
+    """The last signal that was requested for this process, or 0."""
     stopping: bool = False
     """Whether a signal has reached this process.  It will not serve again."""
     probe_at: float = 0.0
     health: MemberHealth | None = None
-    """The last answer of this process."""
+    """The last status that this process reported."""
     serving_since: float | None = None
-    """Since when this process has been a serving voter without a break we saw."""
+    """Since when every probe has shown this process as a serving voter."""
     unwell_since: float | None = None
+    """Since when every probe has failed, or has shown that this process is not a serving voter."""
 
 
 @frozen(kw_only=True)
 class Certificate:
-    """The member's own, if it speaks TLS."""
+    """The state of the member's certificate, if it uses TLS."""
 
     public_key: str = ""
-    """PEM; "" before there is one."""
+    """The public key in PEM.  Empty until the key has been generated."""
     key_file: str = ""
-    """Where etcd finds the private one."""
-    order: NewCertificate | None = None
-    """To be installed."""
+    """The file from which etcd reads the private key."""
+    to_install: NewCertificate | None = None
+    """The certificate from the scheduler that waits to be installed."""
     installed: bool = False
-    """Whether there is one: etcd can be started."""
-    ask_at: float = 0.0
-    """When to ask for one, or for the next."""
-    ask_again: float = 1.0
-    """How long to wait for an answer."""
+    """Whether a certificate is installed, so that etcd can start."""
+    request_at: float = 0.0
+    """When to send the next CertificateRequest."""
+    retry_seconds: float = 1.0
+    """How long to wait for an answer before repeating the request."""
     rejected_epoch: int = 0
-    """As in `orders.CertificateReport`."""
+    """The epoch of the last NewCertificate if the loaded CAs did not verify it, and otherwise 0."""
     report_due: bool = False
 
 
@@ -129,13 +131,13 @@ class Outage:
 
     @property
     def final(self) -> bool:
-        """Whether etcd must never be started on this data again."""
+        """Return whether etcd must never be started on this data again."""
         return self.down in (Down.REMOVED, Down.DATA_GONE)
 
 
 @frozen(kw_only=True)
 class Update:
-    """A status update, as the core sees it; the adapter adds timestamp and source."""
+    """A status update.  The adapter adds the timestamp and the source."""
 
     task_id: str
     uuid: str
@@ -146,28 +148,29 @@ class Update:
     reason: str = ""
     healthy: bool | None = None
     data: str = ""
-    """JSON."""
+    """What the scheduler learns about the member, as a JSON object."""
     last: bool = False
-    """Whether this is the terminal one of our own task."""
+    """Whether this is the terminal update of the executor's own task."""
     taken_at: float | None = None
-    """When the agent took it; not yet an acknowledgement."""
+    """When the agent accepted the call.  That is not yet an acknowledgement."""
     again_at: float = 0.0
+    """When to retry after the update failed to reach the agent."""
 
 
 @frozen(kw_only=True)
 class Ending:
-    """Why and how it ends; said once etcd has been reaped."""
+    """The task state, message and reason that a status update reports."""
 
     state: str
     message: str
     reason: str = ""
     for_good: bool = False
-    """Whether no other task can go on from the member's data: it is gone."""
+    """Whether the member's data is gone, so that no other task can restart the member."""
 
 
 @frozen(kw_only=True)
 class Held:
-    """By whom etcd is kept from running on the member's data."""
+    """Identifies the scheduler and the reseed attempt that keep etcd from running on its data."""
 
     epoch: int
     generation: int
@@ -178,25 +181,25 @@ class Held:
 
 @frozen(kw_only=True)
 class ExecutorRecord:
-    """What is kept on disk, in the sandbox."""
+    """The state that the executor saves in its sandbox."""
 
     epoch: int = 0
-    """The highest seen; commands of a lower one come from a scheduler that was replaced."""
+    """The highest scheduler epoch seen.  A lower one comes from a scheduler that was replaced."""
     task_id: str = ""
     generation: int = 0
-    """Of the last reseed order that was taken; lower ones are of attempts that are over."""
+    """The generation of the last accepted reseed command.  Lower ones are of finished attempts."""
     held: Held | None = None
     seeded: int = 0
-    """The generation whose seed's data lies, or is about to, where the member's own data was;
-    0: its own data is in its place."""
+    """The generation of the seed whose data replaces, or is about to replace, the member's own
+    data. 0 if the member's own data is in place."""
 
 
 @frozen(kw_only=True)
-class Own:
-    """The member as it was before a seeding."""
+class OriginalMember:
+    """The member as it was before it was seeded, which is needed to undo the seed."""
 
     generation: int
-    """Of the seed."""
+    """The generation of the seed."""
     spec: MemberSpec
     cluster_id: str
     member_id: str
@@ -206,7 +209,8 @@ class Own:
 
 @frozen(kw_only=True)
 class LogEnd:
-    """raft's hard state at the end of a stopped member's log, and whose log it is."""
+    """raft's hard state at the end of a stopped member's log, and the ids that the log belongs
+    to."""
 
     term: int = 0
     commit_index: int = 0
@@ -221,83 +225,86 @@ class LogEnd:
 
 @frozen(kw_only=True)
 class Reseed:
-    """What reseeding orders have led to, beside what the record says of them."""
+    """The progress of reseed commands, apart from what the record stores."""
 
     released: bool = False
-    """Whether the record's generation has had its last order."""
+    """Whether the current generation has received Release, which is its last command."""
     at_once: bool = False
-    """Whether the last hold leaves etcd no grace to end."""
+    """Whether the last Hold asked to kill etcd without a grace period."""
     snapshot: SavedSnapshot | None = None
-    """Of the data that is in the member's place; dropped when a hold ends, or when another attempt
-    begins without one."""
+    """A snapshot of the data that is in the data directory.  It is forgotten when a hold ends, or
+    when another attempt begins while the member is not held."""
     snapshot_wanted: bool = False
-    """Of the running etcd."""
+    """Whether a snapshot of the running etcd is still to be started."""
     user_token: str = field(default="", repr=False)
-    """With which it is to be taken."""
+    """The etcd user's token with which to take that snapshot."""
     log_end: LogEnd | None = None
     """None while the member runs, and until its log was read."""
     measuring: bool = False
-    """A copy is to be run, or is being run; or a backup fetched."""
+    """Whether running a copy of the data, or downloading a backup, is requested or in progress."""
     fetch: FetchBackup | None = None
-    """The backup that is to be fetched, or is being fetched; None when it is a copy."""
+    """The download that is requested or in progress.  None if `measuring` is about a copy."""
     extend: ExtendSnapshot | None = None
-    """To be carried out, or in progress."""
+    """The extension of the snapshot that is requested or in progress."""
     extended: SavedSnapshot | None = None
     """`snapshot` plus revisions of the change log, written in the record's generation."""
     seed: Seed | None = None
-    """To be carried out, or under way."""
-    seed_taken: int = 0
-    """The generation of the last `seed`: none is carried out twice."""
+    """The Seed command that is requested or in progress."""
+    accepted_seed_generation: int = 0
+    """The generation of the last accepted Seed command, so that none is carried out twice."""
     seed_ran: bool = False
-    """Whether etcd was started on what was restored."""
-    own: Own | None = None
-    """What was set aside; None while the member's own data is in its place."""
+    """Whether etcd was started on the restored data."""
+    original: OriginalMember | None = None
+    """The member before it was seeded.  None while its own data is in place."""
     undo: bool = False
-    """The seed's data is to be set aside, and the member's own put back."""
+    """Whether the seed's data must be set aside, and the member's original data moved back."""
     undo_failed: bool = False
-    """It could not be; tried again at the next order."""
+    """Whether that has failed.  The next reseed command causes a retry."""
     failed: str = ""
     reason: str = ""
-    """As in `orders.Report`."""
+    """The type of the last command that failed in this generation, and why it failed."""
     kept: tuple[str, ...] = ()
-    """Paths below the sandbox, oldest first."""
-    old: tuple[str, ...] = ()
-    """Those of them that are to be removed."""
-    look_at: float = 0.0
-    """When to look next whether all that is kept has room."""
-    answer_due: bool = False
-    """An order came that was not answered yet."""
+    """The snapshots and data that reseeds left, relative to the sandbox, oldest first."""
+    to_delete: tuple[str, ...] = ()
+    """The paths in `kept` that are to be deleted."""
+    space_check_at: float = 0.0
+    """When to check next whether the files in `kept` still fit on the disk."""
+    report_due: bool = False
+    """Whether a command has arrived that was not answered with a report yet."""
     told: Report | None = None
-    """The last report that went out."""
+    """The last report that was sent."""
 
-    def snapshot_of(self, sha256: str) -> SavedSnapshot | None:
-        """The snapshot with that hash, if it can be the seed."""
-        found = (one for one in (self.snapshot, self.extended) if one and one.sha256 == sha256)
-        return next(found, None)
+    def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
+        """Return the snapshot or the extended snapshot with this hash, or None if neither has
+        it."""
+        for snapshot in (self.snapshot, self.extended):
+            if snapshot and snapshot.sha256 == sha256:
+                return snapshot
+        return None
 
 
 @frozen(kw_only=True)
-class BackingUp:
-    """The last backup that was ordered."""
+class BackupState:
+    """The state of the last backup that the scheduler requested."""
 
-    order: Backup | None = None
-    """While it is wanted."""
+    command: Backup | None = None
+    """The scheduler's command.  None once the upload has finished, failed or been cancelled."""
     report: BackupReport | None = None
-    """How it stands."""
-    answer_due: bool = False
-    told: BackupReport | None = None
-    """What was last reported."""
+    """The current state of the upload."""
+    report_due: bool = False
+    last_report: BackupReport | None = None
+    """The last report that was sent."""
 
 
 @frozen(kw_only=True)
 class LogCheck:
-    """The scheduler's question whether the next minor version of etcd could start on our data."""
+    """The scheduler's question whether the next minor version of etcd could start on the data."""
 
-    ordered: bool = False
+    requested: bool = False
     v2_store: bool = False
-    """The question is about keys in the v2 store, not about the log."""
-    obstacle: str | None = None
-    """Why not, to be reported; "" when it could, and None when there is nothing to report."""
+    """Whether the question is about keys in the v2 store, and not about the log."""
+    blocker: str | None = None
+    """The result to report: why it could not, or "" if it could.  None if there is no result."""
 
 
 @frozen(kw_only=True, slots=False)
@@ -307,18 +314,18 @@ class Model(Stateful):
     settings: Settings
     record: ExecutorRecord = field(factory=ExecutorRecord)
     record_before: ExecutorRecord = field(factory=ExecutorRecord)
-    """What was saved before the record: what stands if its save fails."""
+    """The previous record, which still applies if saving `record` fails."""
     link: Link = field(factory=Link)
     task: Task | None = None
     spec: MemberSpec | None = None
     etcd_version: str = ""
     memory: int = 0
-    """Bytes that the container may use; 0 where nothing enforces that."""
+    """The container's memory limit in bytes, or 0 if none is enforced."""
     etcd: Etcd = field(factory=Etcd)
     cluster_id: str = ""
     member_id: str = ""
     served: bool = False
-    """Whether TASK_RUNNING was due once; Mesos knows no way back from it."""
+    """Whether etcd has ever served.  The task then stays TASK_RUNNING, as Mesos cannot go back."""
     served_at: float = 0.0
     """When etcd was last seen serving."""
     had_data: bool = False
@@ -327,28 +334,31 @@ class Model(Stateful):
     outage: Outage | None = None
     certificate: Certificate = field(factory=Certificate)
     reseed: Reseed = field(factory=Reseed)
-    backing_up: BackingUp = field(factory=BackingUp)
+    backup: BackupState = field(factory=BackupState)
     log_check: LogCheck = field(factory=LogCheck)
-    members_asked: bool = False
-    """The last DescribeCopy asked for the member list, which earlier schedulers cannot decode."""
-    copy_asked: bool = False
+    members_requested: bool = False
+    """Whether the last DescribeCopy asked for the member list.  Older schedulers cannot decode
+    it."""
+    copy_report_due: bool = False
     """Whether a scheduler waits for a CopyReport."""
-    tool_at: float | None = None
-    """When to fetch the tool; None while the member has not served, and once that was asked for."""
+    fetch_tool_at: float | None = None
+    """When to download the restore tool.  None before the member serves, and once it is
+    requested."""
     draining: bool = False
-    """Whether the agent is to be emptied (DRAIN_AGENT), and another member is awaited elsewhere."""
+    """Whether the agent is being drained (DRAIN_AGENT), and the member waits to be replaced."""
     ending: Ending | None = None
+    """The task's final status, once it is stopping.  It is reported after etcd has been reaped."""
     kill_at: float = 0.0
-    """When SIGTERM has had its time; means something only while etcd is being stopped."""
+    """When to follow SIGTERM with SIGKILL.  It is valid only while etcd is being stopped."""
     leave_at: float | None = None
-    """When to leave without an acknowledgement of the last word; None before it is said."""
+    """When to exit even if the final update is not acknowledged.  None until that is queued."""
     updates: tuple[Update, ...] = ()
-    """Those the agent has not acknowledged, oldest first."""
-    updates_made: int = 0
+    """The status updates that the agent has not acknowledged, oldest first."""
+    update_count: int = 0
     said: tuple[str, bool | None, Held | None, bool, bool, str] = ("", None, None, False, False, "")
-    """State, health, hold, draining, loading and down, as last put into an update."""
+    """The state, health, hold, draining, loading and down values of the last status update."""
     remark: str = ""
-    """What the last event came to, in a sentence for the log; "" if nothing worth one."""
+    """A sentence for the log about the last event.  Empty if there is nothing worth logging."""
 
     @property
     def data_directory(self) -> str:
@@ -357,30 +367,30 @@ class Model(Stateful):
 
     @property
     def outage_to_report(self) -> Outage | None:
-        """A hold or the end of the task explains by itself why etcd is down."""
+        """Return the outage, unless a hold or the end of the task explains why etcd is down."""
         return self.outage if self.record.held is None and self.ending is None else None
 
 
 @frozen(kw_only=True, slots=False)
 class Context(StepContext[Model]):
-    """A step of the executor being written."""
+    """The state of one step of the executor while its actions run."""
 
     def with_etcd(self, **changes: Any) -> Self:
-        """With these fields of the model's etcd replaced."""
+        """Return a copy with these fields of `model.etcd` replaced."""
         return self.update(etcd=changed(self.model.etcd, changes))
 
     def with_reseed(self, **changes: Any) -> Self:
-        """With these fields of what reseeding has led to replaced."""
+        """Return a copy with these fields of `model.reseed` replaced."""
         return self.update(reseed=evolve(self.model.reseed, **changes))
 
     def with_certificate(self, **changes: Any) -> Self:
-        """With these fields of what is known of the member's certificate replaced."""
+        """Return a copy with these fields of `model.certificate` replaced."""
         return self.update(certificate=evolve(self.model.certificate, **changes))
 
     def with_record(self, **changes: Any) -> Self:
-        """With these fields of the record replaced."""
+        """Return a copy with these fields of `model.record` replaced."""
         return self.update(record=evolve(self.model.record, **changes))
 
     def with_link(self, **changes: Any) -> Self:
-        """With these fields of the model's link replaced."""
+        """Return a copy with these fields of `model.link` replaced."""
         return self.update(link=evolve(self.model.link, **changes))

@@ -1,4 +1,4 @@
-"""Actions that take an event into the model.  None of them asks for anything."""
+"""Actions that apply events and command results to the model.  They send no commands."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from attrs import evolve
 
 from etcdmesos.etcd.errors import refuses
 from etcdmesos.executor.agent import pause_before_subscribing
-from etcdmesos.executor.backups import backup_not_sent
-from etcdmesos.executor.certificates import installed
+from etcdmesos.executor.backups import handle_upload_failure
+from etcdmesos.executor.certificates import handle_install_result
 from etcdmesos.executor.commands import (
     FetchSnapshot,
     FetchTool,
@@ -42,23 +42,28 @@ from etcdmesos.executor.events import (
     UpdateAcknowledged,
     UpdateRefused,
 )
-from etcdmesos.executor.holding import data_put_back, kept_removed, log_unread, not_put_back
+from etcdmesos.executor.holding import (
+    handle_deletion_result,
+    handle_seed_undone,
+    handle_undo_failure,
+    handle_unreadable_log,
+)
 from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Task
 from etcdmesos.executor.settings import (
-    LONG_UNWELL,
-    PROBE_PACE_LONG_UNWELL,
-    PROBE_PACE_UNWELL,
-    PROBE_PACES,
+    LONG_OUTAGE_PROBE_INTERVAL,
+    LONG_OUTAGE_SECONDS,
+    NOT_SERVING_PROBE_INTERVAL,
+    STARTUP_PROBE_INTERVALS,
     STAYS_UP,
     TOOL_AFTER,
     TOOL_AGAIN,
-    UPDATE_RETRY_AFTER,
+    UPDATE_RETRY_SECONDS,
 )
 from etcdmesos.executor.snapshots import (
-    copy_failed,
-    extension_failed,
-    fetch_failed,
-    snapshot_failed,
+    handle_copy_failure,
+    handle_extend_failure,
+    handle_fetch_failure,
+    handle_snapshot_failure,
 )
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.context import event_of
@@ -68,49 +73,57 @@ from etcdmesos.statemachine.step import Command
 
 
 def take_subscription(context: Context) -> Context:
-    """We are subscribed; the updates we named have reached the agent, the others are due."""
-    asked = context.ended
-    named = [one.uuid for one in asked.updates] if isinstance(asked, Subscribe) else []
+    """Record the new subscription.  The agent has the updates listed in it; the others are due."""
+    command = context.ended
+    listed_uuids = (
+        [update.uuid for update in command.updates] if isinstance(command, Subscribe) else []
+    )
     updates = tuple(
         evolve(update, taken_at=context.now)
-        if update.uuid in named
+        if update.uuid in listed_uuids
         else evolve(update, again_at=0.0)
         for update in context.model.updates
     )
     return context.with_link(
-        subscribed=True, ever=True, reason="", rejected=False, attempts=0
+        subscribed=True, ever_subscribed=True, reason="", rejected=False, failed_attempts=0
     ).update(updates=updates)
 
 
 def note_disconnected(context: Context) -> Context:
-    """Try again, first soon and then more slowly; say why once, as it may last for days."""
+    """Schedule the next attempt to subscribe, with a backoff.
+
+    The agent may be down for days, so the reason is logged only when it changes.
+    """
     event = event_of(context, Disconnected)
-    link, reason = context.model.link, event.reason
-    pause = pause_before_subscribing(context.model.settings, link.attempts + 1)
+    link = context.model.link
+    reason = event.reason
+    pause = pause_before_subscribing(context.model.settings, link.failed_attempts + 1)
     return context.with_link(
         subscribed=False,
         reason=reason,
         rejected=event.rejected,
         down_since=context.now if link.subscribed else link.down_since,
-        attempts=link.attempts + 1,
-        again_at=context.now + pause,
+        failed_attempts=link.failed_attempts + 1,
+        retry_at=context.now + pause,
     ).update(remark=f"not subscribed: {reason}" if reason != link.reason else "")
 
 
 def take_acknowledgement(context: Context) -> Context:
-    """The agent has stored an update: it need not be kept here any more."""
-    event, task = event_of(context, UpdateAcknowledged), context.model.task
+    """Forget a status update that the agent has stored."""
+    event = event_of(context, UpdateAcknowledged)
+    task = context.model.task
     if task is not None and task.id == event.task_id:
         task = evolve(task, acknowledged=True)
     return context.update(
         task=task,
-        updates=tuple(u for u in context.model.updates if u.uuid != event.uuid),
+        updates=tuple(update for update in context.model.updates if update.uuid != event.uuid),
     )
 
 
 def drop_refused(context: Context) -> Context:
-    """Give up an update that the agent will never take: later ones wait for it."""
-    event, updates = event_of(context, UpdateRefused), context.model.updates
+    """Drop a status update that the agent will never accept, so that it blocks no later ones."""
+    event = event_of(context, UpdateRefused)
+    updates = context.model.updates
     states = [update.state for update in updates if update.uuid == event.uuid]
     return context.update(
         updates=tuple(update for update in updates if update.uuid != event.uuid),
@@ -119,7 +132,7 @@ def drop_refused(context: Context) -> Context:
 
 
 def take_task(context: Context) -> Context:
-    """Take the task on, and keep its epoch."""
+    """Accept the launched task, and record the epoch of the scheduler that launched it."""
     event = event_of(context, TaskLaunched)
     spec = MemberSpec.from_json(event.data)
     record = evolve(
@@ -128,42 +141,47 @@ def take_task(context: Context) -> Context:
         task_id=event.task_id,
     )
     context = context.update(
-        task=Task(id=event.task_id, info=event.task_info, disk_bytes=_disk_bytes(event.task_info)),
+        task=Task(
+            id=event.task_id, info=event.task_info, disk_bytes=_disk_limit_bytes(event.task_info)
+        ),
         spec=spec,
         record=record,
         remark=f"task {event.task_id} will run member {spec.name}",
     )
-    return _held_to_restore(context, spec) if spec.restores else context
+    return _hold_from_launch(context, spec) if spec.restores else context
 
 
-def _disk_bytes(task_info: str) -> int:
-    """What may be written where the member's data is, by its TaskInfo (JSON): on its volume or, if
-    it has none, in the sandbox, which has the task's disk and the executor's.  0 when that is not
-    said."""
+def _disk_limit_bytes(task_info: str) -> int:
+    """Return the disk limit for the member's data from its TaskInfo (JSON), or 0 if it has none.
+
+    The limit is the size of the persistent volume.  Without a volume, the data is in the sandbox,
+    which has the disk of the task plus that of the executor.
+    """
     try:
         info = json.loads(task_info)
         resources = [*info["resources"], *info["executor"]["resources"]]
-        disks = [r for r in resources if r["name"] == "disk"]
-        volumes = [r for r in disks if "persistence" in r.get("disk", {})]
-        return int(sum(r["scalar"]["value"] for r in volumes or disks) * 1024 * 1024)
+        disks = [resource for resource in resources if resource["name"] == "disk"]
+        volumes = [disk for disk in disks if "persistence" in disk.get("disk", {})]
+        return int(sum(disk["scalar"]["value"] for disk in volumes or disks) * 1024 * 1024)
     except (ValueError, KeyError, TypeError):
         return 0
 
 
-def _held_to_restore(context: Context, spec: MemberSpec) -> Context:
-    """Held from the start, to restore a backup or to read a former member's data.  Only the latter
-    has a log."""
+def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
+    """Keep etcd from starting in a task that restores a backup or reads a former member's data."""
     held = Held(epoch=spec.epoch, generation=spec.generation)
-    end = None if spec.data_from else LogEnd()
-    return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=end)
+    # Only a former member's data has a log that must be read.
+    log_end = None if spec.data_from else LogEnd()
+    return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=log_end)
 
 
 # etcd
 
 
 def take_preparation(context: Context) -> Context:
-    """etcd can be started."""
-    prepared, spec = event_of(context, EtcdPrepared), context.model.spec
+    """Record what the preparation found: etcd's version, its address, memory and earlier files."""
+    prepared = event_of(context, EtcdPrepared)
+    spec = context.model.spec
     assert spec is not None
     return context.update(
         spec=evolve(spec, listens_on=prepared.listens_on),
@@ -175,7 +193,7 @@ def take_preparation(context: Context) -> Context:
 
 
 def note_started(context: Context) -> Context:
-    """The process is there."""
+    """Record that the etcd process has started, and probe it immediately."""
     event = event_of(context, EtcdStarted)
     context = context.with_etcd(
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
@@ -186,27 +204,28 @@ def note_started(context: Context) -> Context:
 
 
 def note_exit(context: Context) -> Context:
-    """The process is gone; what it said about itself says nothing any more."""
+    """Record that etcd has exited as requested, and forget its last status."""
     exited = event_of(context, EtcdExited)
-    said = how_it_ended(exited.wait_status, exited.log_tail)
-    return no_process(context).update(remark=f"etcd {said}")
+    description = how_it_ended(exited.wait_status, exited.log_tail)
+    return no_process(context).update(remark=f"etcd {description}")
 
 
 def note_serving(context: Context) -> Context:
-    """It is a voter that knows a leader."""
+    """Record that etcd serves as a voter.  The first time, schedule the restore tool's download."""
     health = context.model.etcd.health
     leader = health.leader if health else ""
-    first = not context.model.served and context.model.settings.tool is not None
+    needs_tool = not context.model.served and context.model.settings.tool is not None
     return context.update(
         served=True,
-        tool_at=context.now + TOOL_AFTER if first else context.model.tool_at,
+        fetch_tool_at=context.now + TOOL_AFTER if needs_tool else context.model.fetch_tool_at,
         remark=f"serving as a voter; the leader is {leader}",
     )
 
 
 def take_health(context: Context) -> Context:
-    """What our etcd says of itself; an earlier process' word is dropped."""
-    event, etcd = event_of(context, MemberProbed), context.model.etcd
+    """Record the status that etcd reported, unless it comes from an earlier process."""
+    event = event_of(context, MemberProbed)
+    etcd = context.model.etcd
     if event.run != etcd.run or etcd.process is not Process.ALIVE:
         return context
     health = event.health
@@ -219,42 +238,45 @@ def take_health(context: Context) -> Context:
             served_at=context.now
         )
     else:
-        context = unwell(context)
-    return probed(context.with_etcd(health=health))
+        context = _mark_not_serving(context)
+    return _schedule_next_probe(context.with_etcd(health=health))
 
 
-def unwell(context: Context) -> Context:
-    """It is no serving voter, or does not say so."""
+def _mark_not_serving(context: Context) -> Context:
+    """Record that etcd is not a serving voter, or did not respond to a probe."""
     etcd = context.model.etcd
     since = context.now if etcd.unwell_since is None else etcd.unwell_since
     return context.with_etcd(serving_since=None, unwell_since=since)
 
 
-def probed(context: Context) -> Context:
-    """A probe has ended; when the next one is due."""
-    pace = _probe_pace(context.model, context.now)
-    return context.with_etcd(probe_at=context.now + pace)
+def _schedule_next_probe(context: Context) -> Context:
+    interval = _probe_interval(context.model, context.now)
+    return context.with_etcd(probe_at=context.now + interval)
 
 
-def _probe_pace(model: Model, now: float) -> float:
-    """A serving member is watched calmly, one that others wait for is not."""
+def _probe_interval(model: Model, now: float) -> float:
+    """Return the seconds until the next probe: long while etcd serves, short while it starts."""
     etcd = model.etcd
     if etcd.serving_since is not None:
         return model.settings.probe_interval
-    if etcd.unwell_since is not None and now - etcd.unwell_since >= LONG_UNWELL:
-        return PROBE_PACE_LONG_UNWELL
+    if etcd.unwell_since is not None and now - etcd.unwell_since >= LONG_OUTAGE_SECONDS:
+        return LONG_OUTAGE_PROBE_INTERVAL
     age = now - etcd.started_at
-    return next((pace for until, pace in PROBE_PACES if age < until), PROBE_PACE_UNWELL)
+    return next(
+        (interval for max_age, interval in STARTUP_PROBE_INTERVALS if age < max_age),
+        NOT_SERVING_PROBE_INTERVAL,
+    )
 
 
-# Commands that have ended without an event of their own
+# Command results that have no event of their own
 
 OUTCOMES = (CommandDone, CommandFailed, CommandUnknown)
 
 
 def start_failed(context: Context) -> bool:
-    """What failed is the start of etcd."""
-    event, etcd = context.event, context.model.etcd
+    """Return whether the event reports that the current attempt to start etcd has failed."""
+    event = context.event
+    etcd = context.model.etcd
     return (
         isinstance(event, CommandFailed)
         and isinstance(event.command, StartEtcd)
@@ -264,21 +286,27 @@ def start_failed(context: Context) -> bool:
 
 
 def take_outcome(context: Context) -> Context:
-    """A command under way has ended, with or without what it was for."""
-    event, etcd = context.event, context.model.etcd
+    """Apply a command's generic result: done, failed or unknown.
+
+    Many commands report their success with an event of their own, so only their failures get here.
+    """
+    event = context.event
+    etcd = context.model.etcd
     assert isinstance(event, OUTCOMES)
     match event.command:
         case SendUpdate(update=update):
-            return _sent(context, update.uuid, done=isinstance(event, CommandDone))
+            return _handle_update_result(
+                context, update.uuid, accepted=isinstance(event, CommandDone)
+            )
         case ProbeMember(run=run) if run == etcd.run:
-            # Refused, it lives, and says no more than that.
-            refused = refuses(getattr(event, "reason", ""))
+            # An etcd that denies access is alive, but that says nothing about whether it serves.
+            denied = refuses(getattr(event, "reason", ""))
             if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STAYS_UP:
                 context = context.update(outage=None)
-            return probed(context if refused else unwell(context))
+            return _schedule_next_probe(context if denied else _mark_not_serving(context))
         case Subscribe():
-            # Dropped, as the record could not be saved: not at once again.
-            return context.with_link(again_at=context.now + UPDATE_RETRY_AFTER)
+            # The command was dropped because the record could not be saved.  Retry after a pause.
+            return context.with_link(retry_at=context.now + UPDATE_RETRY_SECONDS)
         case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
             return context.with_etcd(signalled=0)
         case SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
@@ -286,62 +314,64 @@ def take_outcome(context: Context) -> Context:
         case StartEtcd() if start_failed(context):
             return no_process(context)
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
-            return _worked(context, event.command, event)
-        case WriteExtended(order=order):
-            return extension_failed(context, order, getattr(event, "reason", ""))
+            return _handle_reseed_result(context, event.command, event)
+        case WriteExtended(order=extend):
+            return handle_extend_failure(context, extend, getattr(event, "reason", ""))
         case RemoveKept() as command:
-            return kept_removed(context, command, getattr(event, "reason", ""))
+            return handle_deletion_result(context, command, getattr(event, "reason", ""))
         case InstallCertificate():
-            return installed(context, getattr(event, "reason", ""))
+            return handle_install_result(context, getattr(event, "reason", ""))
         case FetchTool() if not isinstance(event, CommandDone):
-            return context.update(tool_at=context.now + TOOL_AGAIN)
+            return context.update(fetch_tool_at=context.now + TOOL_AGAIN)
         case SendBackup(name=name):
             reason = getattr(event, "reason", "")
-            return backup_not_sent(context, name, reason)
+            return handle_upload_failure(context, name, reason)
         case _:
             return context
 
 
-def _worked(
+def _handle_reseed_result(
     context: Context, command: Command, event: CommandDone | CommandFailed | CommandUnknown
 ) -> Context:
+    """Apply the result of a reseed operation.  Only PutBack reports a success this way."""
     reason = "" if isinstance(event, CommandDone) else event.reason
     if isinstance(command, SaveSnapshot):
-        return snapshot_failed(context, command.generation, reason)
+        return handle_snapshot_failure(context, command.generation, reason)
     match command:
         case ReadLog():
-            return log_unread(context, reason)
+            return handle_unreadable_log(context, reason)
         case RunCopy():
-            return copy_failed(context, reason)
+            return handle_copy_failure(context, reason)
         case FetchSnapshot(url=url):
-            return fetch_failed(context, url, reason)
+            return handle_fetch_failure(context, url, reason)
         case PutBack() if isinstance(event, CommandDone):
-            return data_put_back(context, command)
+            return handle_seed_undone(context, command)
         case PutBack():
-            return not_put_back(context, reason)
+            return handle_undo_failure(context, reason)
         case _:
             return context
 
 
-def _sent(context: Context, uuid: str, *, done: bool) -> Context:
-    model: Model = context.model
-    updates = tuple(
-        update
-        if update.uuid != uuid
-        else evolve(update, taken_at=context.now)
-        if done
-        else evolve(update, again_at=context.now + UPDATE_RETRY_AFTER)
-        for update in model.updates
-    )
-    return context.update(updates=updates)
+def _handle_update_result(context: Context, uuid: str, *, accepted: bool) -> Context:
+    """Record that the agent accepted the status update `uuid`, or else schedule a retry."""
+    updates = []
+    for update in context.model.updates:
+        if update.uuid != uuid:
+            updates.append(update)
+        elif accepted:
+            updates.append(evolve(update, taken_at=context.now))
+        else:
+            updates.append(evolve(update, again_at=context.now + UPDATE_RETRY_SECONDS))
+    return context.update(updates=tuple(updates))
 
 
 def save_failed(context: Context) -> Context:
-    """What is not durable was not ordered: the record stands as it was, and so does etcd."""
-    before, record = context.model.record_before, context.model.record
-    # How far orders have come still counts for as long as this process lives.
-    stands = evolve(before, epoch=record.epoch, generation=record.generation)
-    context = context.update(record=stands, remark="the record could not be saved")
-    if record.held is None or before.held is not None:
+    """Roll the record back after a failed save, so that an unsaved hold does not stop etcd."""
+    saved = context.model.record_before
+    unsaved = context.model.record
+    # Keep the epoch and the generation in memory, so that old commands are still rejected.
+    record = evolve(saved, epoch=unsaved.epoch, generation=unsaved.generation)
+    context = context.update(record=record, remark="the record could not be saved")
+    if unsaved.held is None or saved.held is not None:
         return context
     return context.with_reseed(failed="hold", reason="the record could not be saved")

@@ -1,19 +1,19 @@
-"""The scheduler's orders: which are obeyed, what each makes known, and what it is told of them.
+"""Validates the scheduler's commands, applies them to the model, and reports the result.
 
-An order only says what is wanted; the chart's reviews and the plans in `holding.py` and
-`snapshots.py` make it so.  Orders come late, twice and in any order, so what each is taken for
-follows from the record's generation and from what was done in it.
+A command only records what the scheduler wants.  The chart's automatic transitions and the plans
+in `holding.py` and `snapshots.py` carry it out.  Commands may arrive late, twice and in any order,
+so the effect of each depends on the record's generation and on what was already done in it.
 """
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.executor.backups import take_backup_order
-from etcdmesos.executor.certificates import take_certificate, take_expiry_request
+from etcdmesos.executor.backups import handle_backup_command
+from etcdmesos.executor.certificates import handle_describe_certificates, handle_new_certificate
 from etcdmesos.executor.commands import SearchLog, SendMessage
 from etcdmesos.executor.events import LogSearched, MessageReceived
-from etcdmesos.executor.holding import take_discard
+from etcdmesos.executor.holding import handle_discard
 from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Reseed
 from etcdmesos.protocol.orders import (
     Backup,
@@ -43,108 +43,120 @@ from etcdmesos.protocol.orders import (
 )
 from etcdmesos.statemachine.context import event_of
 
-# Could etcd 3.7 go on from the log of our etcd?  Looked at when the scheduler asks, and told.
-#
-# It asks again when it misses the answer, or when that is no.
+# Checks whether a newer etcd could start on the data.  The scheduler asks again if it misses the
+# answer, or if the answer is no.
 
 
-def take_log_order(context: Context, *, v2_store: bool = False) -> Context:
-    """The scheduler asks for a check of the log, or of the v2 store."""
-    check = evolve(context.model.log_check, ordered=True, v2_store=v2_store)
+def _request_log_check(context: Context, *, v2_store: bool = False) -> Context:
+    """Record that the scheduler wants a check of the log, or of the v2 store."""
+    check = evolve(context.model.log_check, requested=True, v2_store=v2_store)
     return context.update(log_check=check)
 
 
 def take_log_search(context: Context) -> Context:
-    """What was found."""
-    found = event_of(context, LogSearched).obstacle
-    return context.update(log_check=evolve(context.model.log_check, obstacle=found))
+    """Record the result of the log check until it can be reported."""
+    blocker = event_of(context, LogSearched).obstacle
+    return context.update(log_check=evolve(context.model.log_check, blocker=blocker))
 
 
 def plan_log_check(context: Context) -> Context:
-    """Have the log searched, and report what was found."""
-    model, check = context.model, context.model.log_check
-    if check.obstacle is not None and model.link.subscribed:
+    """Report a finished check of the log, and start one that the scheduler has requested."""
+    model = context.model
+    check = model.log_check
+    if check.blocker is not None and model.link.subscribed:
         assert model.task is not None
-        report = LogReport(task_id=model.task.id, obstacle=check.obstacle)
+        report = LogReport(task_id=model.task.id, obstacle=check.blocker)
         context = context.emit(SendMessage(data=encode(report)))
-        check = evolve(check, obstacle=None)
-    if check.ordered:
+        check = evolve(check, blocker=None)
+    if check.requested:
         search = SearchLog(data_directory=model.data_directory, v2_store=check.v2_store)
         context = context.emit(search)
-        check = evolve(check, ordered=False)
+        check = evolve(check, requested=False)
     return context if check == model.log_check else context.update(log_check=check)
 
 
+# Commands from the scheduler
+
+
 def take_message(context: Context) -> Context:
-    """Take an order in, unless it is not for us, or of a scheduler that was replaced."""
+    """Apply a scheduler's command, unless it is for another task or from a replaced scheduler."""
     try:
-        order = decode(event_of(context, MessageReceived).data)
+        command = decode(event_of(context, MessageReceived).data)
     except BadMessage as error:
         return context.update(remark=f"ignored a message: {error}")
-    if not isinstance(order, Order):
+    if not isinstance(command, Order):
         return context.update(remark="ignored a message that is not a command")
-    model, record = context.model, context.model.record
-    if model.task is None or order.task_id != model.task.id:
-        return context.update(remark=f"ignored a command for another task, {order.task_id}")
-    if isinstance(order, DescribeCopy):
-        return context.update(copy_asked=True, members_asked=order.with_members)
-    if isinstance(order, DescribeCertificates):
-        return take_expiry_request(context, order)
-    if order.epoch < record.epoch:
-        said = f"rejected a command from epoch {order.epoch}: the highest seen is {record.epoch}"
-        return context.with_reseed(answer_due=True).update(remark=said)
-    if order.epoch > record.epoch:
-        # It may have failed only because the scheduler that served the revisions has ended.
-        context = _cleared(context, ExtendSnapshot)
-    context = context.with_record(epoch=order.epoch)
+    model = context.model
+    record = model.record
+    if model.task is None or command.task_id != model.task.id:
+        return context.update(remark=f"ignored a command for another task, {command.task_id}")
+    # These two do not touch the data, so they are answered whatever their epoch is.
+    if isinstance(command, DescribeCopy):
+        return context.update(copy_report_due=True, members_requested=command.with_members)
+    if isinstance(command, DescribeCertificates):
+        return handle_describe_certificates(context, command)
+    if command.epoch < record.epoch:
+        message = (
+            f"rejected a command from epoch {command.epoch}: the highest seen is {record.epoch}"
+        )
+        return context.with_reseed(report_due=True).update(remark=message)
+    if command.epoch > record.epoch:
+        # An extension may have failed only because the scheduler that served its revisions exited.
+        context = _clear_failure(context, ExtendSnapshot)
+    context = context.with_record(epoch=command.epoch)
     if model.ending is not None:
         return context.update(remark="ignored a command: the task is stopping")
-    if isinstance(order, ReseedOrder):
-        return _take_reseed_order(context, order)
-    if isinstance(order, Backup | CancelBackup):
-        return take_backup_order(context, order)
-    if isinstance(order, NewCertificate):
-        return take_certificate(context, order)
-    if isinstance(order, Discard):
-        return take_discard(context, order)
-    if isinstance(order, CheckLog):
-        return take_log_order(context, v2_store=isinstance(order, CheckV2Store))
-    return context.update(remark=f"ignored an unknown command: {name_of(type(order))}")
+    if isinstance(command, ReseedOrder):
+        return _handle_reseed_command(context, command)
+    if isinstance(command, Backup | CancelBackup):
+        return handle_backup_command(context, command)
+    if isinstance(command, NewCertificate):
+        return handle_new_certificate(context, command)
+    if isinstance(command, Discard):
+        return handle_discard(context, command)
+    if isinstance(command, CheckLog):
+        return _request_log_check(context, v2_store=isinstance(command, CheckV2Store))
+    return context.update(remark=f"ignored an unknown command: {name_of(type(command))}")
 
 
-def _take_reseed_order(context: Context, order: ReseedOrder) -> Context:
-    context = context.with_reseed(answer_due=True, undo_failed=False)
+def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
+    """Apply a reseed command unless its attempt is over.  It gets a report in any case."""
+    context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
-    kind = name_of(type(order))
-    if order.generation < generation:
-        said = f"ignored {kind} of generation {order.generation}: superseded by {generation}"
-        return context.update(remark=said)
-    if order.generation > generation:
-        context = _begin_attempt(context, order.generation)
-    context = context.update(remark=f"received command {kind}, generation {order.generation}")
-    if context.model.reseed.released and not isinstance(order, Release):
-        return context
-    match order:
+    kind = name_of(type(command))
+    if command.generation < generation:
+        message = f"ignored {kind} of generation {command.generation}: superseded by {generation}"
+        return context.update(remark=message)
+    if command.generation > generation:
+        context = _begin_attempt(context, command.generation)
+    context = context.update(remark=f"received command {kind}, generation {command.generation}")
+    if context.model.reseed.released and not isinstance(command, Release):
+        return context  # delayed: Release is the last command of a generation
+    match command:
         case TakeSnapshot():
-            return _take_snapshot(context, order)
+            return _handle_take_snapshot(context, command)
         case Hold():
-            return _take_hold(context, order)
+            return _handle_hold(context, command)
         case MeasureCopy():
-            return _take_measure(context)
+            return _handle_measure_copy(context)
         case FetchBackup():
-            return _take_fetch(context, order)
+            return _handle_fetch_backup(context, command)
         case ExtendSnapshot():
-            return _take_extend(context, order)
+            return _handle_extend_snapshot(context, command)
         case Seed():
-            return _take_seed(context, order)
+            return _handle_seed(context, command)
         case Release():
-            return _take_release(context, order)
+            return _handle_release(context, command)
         case _:
             return context
 
 
 def _begin_attempt(context: Context, generation: int) -> Context:
-    """Forget what the attempt before came to; what is under way goes on to its end."""
+    """Switch to a new reseed attempt, and forget the results of the previous one.
+
+    A held member keeps its snapshot, because its data has not changed.  Commands that are in
+    progress are not cancelled here.
+    """
     held = context.model.record.held is not None
     reseed = context.model.reseed
     return context.with_record(generation=generation).with_reseed(
@@ -157,152 +169,176 @@ def _begin_attempt(context: Context, generation: int) -> Context:
     )
 
 
-def refused(context: Context, kind: type[Order], reason: str) -> Context:
-    """An order came to nothing; the report says why."""
+def fail_command(context: Context, kind: type[Order], reason: str) -> Context:
+    """Record that a scheduler's command of this kind failed, so that the next report says why."""
     name = name_of(kind)
     return context.with_reseed(failed=name, reason=reason).update(remark=f"{name} failed: {reason}")
 
 
-def _take_snapshot(context: Context, order: TakeSnapshot) -> Context:
+def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
+    """Request a snapshot of the running etcd, unless there is one or the command is delayed."""
     model = context.model
-    late = model.record.held is not None or model.reseed.seed_taken == model.record.generation
-    if late or model.reseed.snapshot is not None:
+    delayed = (
+        model.record.held is not None
+        or model.reseed.accepted_seed_generation == model.record.generation
+    )
+    if delayed or model.reseed.snapshot is not None:
         return context
     if model.etcd.process is not Process.ALIVE:
-        return refused(context, TakeSnapshot, "etcd is not running")
-    context = _cleared(context, TakeSnapshot)
-    return context.with_reseed(snapshot_wanted=True, user_token=order.user_token)
+        return fail_command(context, TakeSnapshot, "etcd is not running")
+    context = _clear_failure(context, TakeSnapshot)
+    return context.with_reseed(snapshot_wanted=True, user_token=command.user_token)
 
 
-def _take_hold(context: Context, order: Hold) -> Context:
-    if context.model.reseed.seed_taken == order.generation:
-        return context  # late: the seed came after it
-    context = _seed_judged(context, order.in_force).with_reseed(at_once=order.at_once)
-    return context.with_record(held=Held(epoch=order.epoch, generation=order.generation))
+def _handle_hold(context: Context, command: Hold) -> Context:
+    """Record the hold, which makes the chart stop etcd and keep it stopped."""
+    if context.model.reseed.accepted_seed_generation == command.generation:
+        return context  # delayed: Seed has overtaken this command
+    context = _confirm_or_undo_seed(context, command.in_force).with_reseed(at_once=command.at_once)
+    return context.with_record(held=Held(epoch=command.epoch, generation=command.generation))
 
 
-def _take_measure(context: Context) -> Context:
-    model, reseed = context.model, context.model.reseed
-    if reseed.seed_taken == model.record.generation:
-        return context  # late: the seed came after it
+def _handle_measure_copy(context: Context) -> Context:
+    """Request a snapshot from a copy of the held member's data, unless it has a complete one."""
+    model = context.model
+    reseed = model.reseed
+    if reseed.accepted_seed_generation == model.record.generation:
+        return context  # delayed: Seed has overtaken this command
     if model.record.held is None:
-        return refused(context, MeasureCopy, "not held")
-    if reseed.measuring or _measured(reseed):
-        return context  # being done, or done
-    return _cleared(context, MeasureCopy).with_reseed(measuring=True, extend=None)
+        return fail_command(context, MeasureCopy, "not held")
+    if reseed.measuring or _has_complete_snapshot(reseed):
+        return context
+    return _clear_failure(context, MeasureCopy).with_reseed(measuring=True, extend=None)
 
 
-def _take_fetch(context: Context, order: FetchBackup) -> Context:
-    model, reseed = context.model, context.model.reseed
-    if reseed.seed_taken == model.record.generation:
-        return context  # late: the seed came after it
+def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
+    """Request the download of a backup into the held member's sandbox."""
+    model = context.model
+    reseed = model.reseed
+    if reseed.accepted_seed_generation == model.record.generation:
+        return context  # delayed: Seed has overtaken this command
     if model.record.held is None:
-        return refused(context, FetchBackup, "not held")
-    if reseed.snapshot is not None and reseed.snapshot.sha256 == order.sha256:
-        return context  # done
-    if reseed.fetch is not None and reseed.fetch.url == order.url:
-        return context  # being done
-    return _cleared(context, FetchBackup).with_reseed(measuring=True, fetch=order, extend=None)
-
-
-def _take_extend(context: Context, order: ExtendSnapshot) -> Context:
-    model, reseed = context.model, context.model.reseed
-    if reseed.seed_taken == model.record.generation:
-        return context  # late: the seed came after it
-    if model.record.held is None:
-        return refused(context, ExtendSnapshot, "not held")
-    if reseed.snapshot is None or reseed.measuring or reseed.own is not None:
-        return refused(context, ExtendSnapshot, "there is no snapshot to extend")
-    if (reseed.extended or reseed.snapshot).committed >= order.revision:
-        return context  # done
-    if reseed.extend is not None and reseed.extend.url == order.url:
+        return fail_command(context, FetchBackup, "not held")
+    if reseed.snapshot is not None and reseed.snapshot.sha256 == command.sha256:
+        return context  # already downloaded
+    if reseed.fetch is not None and reseed.fetch.url == command.url:
         return context  # in progress
-    return _cleared(context, ExtendSnapshot).with_reseed(extend=order)
+    return _clear_failure(context, FetchBackup).with_reseed(
+        measuring=True, fetch=command, extend=None
+    )
 
 
-def _measured(reseed: Reseed) -> bool:
-    """Whether the snapshot holds everything that the stopped member's log does, as far as that is
-    known."""
-    taken, end = reseed.snapshot, reseed.log_end
-    if taken is None:
+def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Context:
+    """Request that the held member's snapshot is extended with revisions from the change log."""
+    model = context.model
+    reseed = model.reseed
+    if reseed.accepted_seed_generation == model.record.generation:
+        return context  # delayed: Seed has overtaken this command
+    if model.record.held is None:
+        return fail_command(context, ExtendSnapshot, "not held")
+    if reseed.snapshot is None or reseed.measuring or reseed.original is not None:
+        return fail_command(context, ExtendSnapshot, "there is no snapshot to extend")
+    if (reseed.extended or reseed.snapshot).committed >= command.revision:
+        return context  # the snapshot already has these revisions
+    if reseed.extend is not None and reseed.extend.url == command.url:
+        return context  # in progress
+    return _clear_failure(context, ExtendSnapshot).with_reseed(extend=command)
+
+
+def _has_complete_snapshot(reseed: Reseed) -> bool:
+    """Return whether there is a snapshot that has the whole log, as far as the log is known."""
+    snapshot = reseed.snapshot
+    log_end = reseed.log_end
+    if snapshot is None:
         return False
-    return end is None or taken.reaches(max(end.commit_index, end.last_index))
+    return log_end is None or snapshot.reaches(max(log_end.commit_index, log_end.last_index))
 
 
-def _take_seed(context: Context, order: Seed) -> Context:
-    model, reseed = context.model, context.model.reseed
-    if reseed.seed_taken == order.generation:
+def _handle_seed(context: Context, command: Seed) -> Context:
+    """Request that the chosen snapshot is restored as the seed, at most once per generation."""
+    model = context.model
+    reseed = model.reseed
+    if reseed.accepted_seed_generation == command.generation:
         return context
     if model.record.held is None:
-        return refused(context, Seed, "not held")
-    if reseed.own is not None:
-        return refused(context, Seed, "an earlier seed is being undone")
+        return fail_command(context, Seed, "not held")
+    if reseed.original is not None:
+        return fail_command(context, Seed, "an earlier seed is being undone")
     if reseed.measuring:
-        return refused(context, Seed, "a new snapshot is being made from a copy")
-    if reseed.snapshot_of(order.snapshot_sha256) is None:
-        return refused(context, Seed, "the chosen snapshot is missing")
-    return _cleared(context, Seed).with_reseed(seed=order, seed_taken=order.generation, extend=None)
+        return fail_command(context, Seed, "a new snapshot is being made from a copy")
+    if reseed.find_snapshot(command.snapshot_sha256) is None:
+        return fail_command(context, Seed, "the chosen snapshot is missing")
+    return _clear_failure(context, Seed).with_reseed(
+        seed=command, accepted_seed_generation=command.generation, extend=None
+    )
 
 
-def _take_release(context: Context, order: Release) -> Context:
-    context = _seed_judged(context, order.in_force)
+def _handle_release(context: Context, command: Release) -> Context:
+    """End the hold, so that etcd restarts on the member's own data."""
+    context = _confirm_or_undo_seed(context, command.in_force)
     return context.with_record(held=None).with_reseed(released=True, extend=None, extended=None)
 
 
-def _seed_judged(context: Context, in_force: int) -> Context:
-    """What was seeded for the cluster in force is the member's own by now; what was seeded for a
-    later one is to be undone, and what was to be seeded is not."""
+def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
+    """Keep a seed that became the current cluster, and undo the seed of an abandoned attempt.
+
+    A seed up to `cluster_generation` is now the member's own data.  A Seed command that has not
+    been carried out yet is dropped.
+    """
     record = context.model.record
-    if record.seeded and record.seeded <= in_force:
-        return context.with_record(seeded=0).with_reseed(own=None, seed=None)
-    return context.with_reseed(seed=None, undo=context.model.reseed.own is not None)
+    if record.seeded and record.seeded <= cluster_generation:
+        return context.with_record(seeded=0).with_reseed(original=None, seed=None)
+    return context.with_reseed(seed=None, undo=context.model.reseed.original is not None)
 
 
-def _cleared(context: Context, kind: type[Order]) -> Context:
-    """An earlier failure of the same order counts no longer."""
+def _clear_failure(context: Context, kind: type[Order]) -> Context:
+    """Forget the last failure if it was of a command of this kind."""
     reseed: Reseed = context.model.reseed
     if reseed.failed != name_of(kind):
         return context
     return context.update(reseed=evolve(reseed, failed="", reason=""))
 
 
-# What the scheduler is told: one report, worked out from the model alone
+# The report to the scheduler, which depends only on the model
 
-_STANDINGS = {
+_STATE_BY_PHASE = {
     "holding": ExecutorState.HOLDING,
     "held": ExecutorState.HELD,
     "measuring": ExecutorState.MEASURING,
     "seeding": ExecutorState.SEEDING,
 }
-"""Of the phases that have one of their own."""
+"""The reported state for each phase of the chart that has one of its own."""
 
 
 def plan_answer(context: Context) -> Context:
-    """Report if an order waits for it, or if there is news since the last report."""
-    model, reseed = context.model, context.model.reseed
+    """Send a reseed report if a command awaits one, or if the last report is out of date."""
+    model = context.model
+    reseed = model.reseed
     if model.task is None or not model.link.subscribed:
         return context
-    if not reseed.answer_due and (reseed.told is None or _report(model) == reseed.told):
+    if not reseed.report_due and (reseed.told is None or _build_report(model) == reseed.told):
         return context
-    report = _report(model)
-    return context.with_reseed(answer_due=False, told=report).emit(SendMessage(data=encode(report)))
+    report = _build_report(model)
+    return context.with_reseed(report_due=False, told=report).emit(SendMessage(data=encode(report)))
 
 
-def _report(model: Model) -> Report:
-    record, reseed, task = model.record, model.reseed, model.task
-    assert task is not None
-    end = reseed.log_end or LogEnd()
+def _build_report(model: Model) -> Report:
+    """Return the report that describes the member's current state in a reseed."""
+    record = model.record
+    reseed = model.reseed
+    assert model.task is not None
+    log_end = reseed.log_end or LogEnd()
     return Report(
-        task_id=task.id,
+        task_id=model.task.id,
         epoch=record.epoch,
         generation=record.generation,
-        standing=_standing(model),
+        standing=_executor_state(model),
         cluster_id=model.cluster_id,
         member_id=model.member_id,
-        term=end.term,
-        commit_index=end.commit_index,
-        last_index=end.last_index,
-        last_term=end.last_term,
+        term=log_end.term,
+        commit_index=log_end.commit_index,
+        last_index=log_end.last_index,
+        last_term=log_end.last_term,
         snapshot=reseed.snapshot,
         extended=reseed.extended,
         failed=reseed.failed,
@@ -311,12 +347,13 @@ def _report(model: Model) -> Report:
     )
 
 
-def _standing(model: Model) -> ExecutorState:
-    if model.phase in _STANDINGS:
-        return _STANDINGS[model.phase]
+def _executor_state(model: Model) -> ExecutorState:
+    """Return the reseed state to report to the scheduler."""
+    if model.phase in _STATE_BY_PHASE:
+        return _STATE_BY_PHASE[model.phase]
     if model.record.held is not None or model.reseed.undo:
         return ExecutorState.HOLDING
     if model.record.seeded:
-        # Its first process is about to start; after that it is the seed, whatever becomes of it.
+        # Once etcd has started on the restored data, the member is the seed, even if etcd crashes.
         return ExecutorState.SEEDED if model.reseed.seed_ran else ExecutorState.SEEDING
     return ExecutorState.UNHELD

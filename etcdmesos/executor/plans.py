@@ -1,4 +1,8 @@
-"""Plans for etcd: what is to be asked of it now, worked out from the whole model."""
+"""Actions that prepare, start, probe and stop etcd, and the arguments that etcd is started with.
+
+Each `plan_...` action runs after every event and looks only at the model.  At most one etcd runs
+at a time, so a new process starts only after the previous one has been reaped.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from itertools import takewhile
 from etcdmesos.etcd.disk_budget import LOG_FILES, RECENT_SHARE, DiskBudget
 from etcdmesos.etcd.members import secure_options
 from etcdmesos.etcd.versions import option, option_name
-from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacking
+from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacks_certificate
 from etcdmesos.executor.commands import (
     AwaitedPeer,
     FetchTool,
@@ -25,8 +29,9 @@ from etcdmesos.statemachine.step import Exit
 
 
 def plan_preparation(context: Context) -> Context:
-    """Have it looked at whether etcd can be started here."""
-    model, spec = context.model, context.model.spec
+    """Check that etcd can start on this agent, and create or take over its data directory."""
+    model = context.model
+    spec = model.spec
     assert spec is not None
     return context.ask(
         Prepare(
@@ -34,25 +39,27 @@ def plan_preparation(context: Context) -> Context:
             host=spec.host,
             ports=(spec.peer_port, spec.client_port),
             room_bytes=spec.quota_bytes,
-            own_data=own_data(spec, context.model.settings.sandbox),
+            own_data=earlier_data(spec, context.model.settings.sandbox),
         )
     )
 
 
-def own_data(spec: MemberSpec, sandbox: str) -> OwnData | None:
-    """Where the data of a member lies that has run before; None for a new one."""
+def earlier_data(spec: MemberSpec, sandbox: str) -> OwnData | None:
+    """Return where the member's earlier task left its data, or None for a new member."""
     if not spec.data_from:
         return None
     return OwnData(sandbox=spec.data_from, member_id=spec.member_id, new_sandbox=sandbox)
 
 
 def plan_start(context: Context) -> Context:
-    """Start etcd if there is none, and nothing is lacking."""
-    model, etcd = context.model, context.model.etcd
+    """Start etcd, unless it is already running or still waits for its certificate."""
+    model = context.model
+    etcd = model.etcd
     assert model.spec is not None
-    if etcd.process is not Process.NONE or lacking(model):
+    if etcd.process is not Process.NONE or lacks_certificate(model):
         return context
-    run, disk = etcd.run + 1, model.task.disk_bytes if model.task is not None else 0
+    run = etcd.run + 1
+    disk_bytes = model.task.disk_bytes if model.task is not None else 0
     return context.with_etcd(process=Process.ASKED, run=run).emit(
         StartEtcd(
             run=run,
@@ -61,33 +68,35 @@ def plan_start(context: Context) -> Context:
                 model.data_directory,
                 key_file=model.certificate.key_file,
                 memory=model.memory,
-                disk=disk,
+                disk=disk_bytes,
                 version=model.etcd_version,
             ),
-            memory=int(model.memory * ETCD_SHARE),
-            after=_predecessor(model.spec) if run == 1 else None,
+            memory=int(model.memory * ETCD_MEMORY_SHARE),
+            after=_peer_to_wait_for(model.spec) if run == 1 else None,
         )
     )
 
 
-def _predecessor(spec: MemberSpec) -> AwaitedPeer | None:
-    """The member that is listed before this one, if they bootstrap a cluster together.
+def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
+    """Return the member that is listed before this one, if they bootstrap a cluster together.
 
-    Such an etcd opens its peer port, and asks every other member for up to 1 s before it answers
-    on that port.  Members that start at the same moment would all wait for that timeout, so they
-    start in the order of the list.
+    A bootstrapping etcd opens its peer port, and asks every other member for up to 1 s before it
+    answers on that port.  Members that start at the same moment would all wait for that timeout,
+    so they start in the order of the list.
     """
     if spec.initial_cluster_state != "new" or spec.data_from:
         return None
-    earlier = [url for _, url in takewhile(lambda one: one[0] != spec.name, _listed(spec))]
-    if not earlier:
+    earlier_peers = takewhile(lambda peer: peer[0] != spec.name, _initial_peers(spec))
+    earlier_urls = [url for _, url in earlier_peers]
+    if not earlier_urls:
         return None
-    return AwaitedPeer(url=earlier[-1], seconds=BOOTSTRAP_WAIT * len(earlier))
+    return AwaitedPeer(url=earlier_urls[-1], seconds=BOOTSTRAP_WAIT * len(earlier_urls))
 
 
 def plan_probe(context: Context) -> Context:
-    """Ask etcd how it is, whenever that is due."""
-    etcd, spec = context.model.etcd, context.model.spec
+    """Request etcd's status when the next probe is due."""
+    etcd = context.model.etcd
+    spec = context.model.spec
     assert spec is not None
     if etcd.process is not Process.ALIVE:
         return context
@@ -97,13 +106,14 @@ def plan_probe(context: Context) -> Context:
 
 
 def plan_tool(context: Context) -> Context:
-    """Fetch what restores snapshots while nobody waits for it."""
-    tool, at = context.model.settings.tool, context.model.tool_at
-    if tool is None or at is None:
+    """Download the restore tool in advance, so that a recovery does not have to wait for it."""
+    tool = context.model.settings.tool
+    fetch_at = context.model.fetch_tool_at
+    if tool is None or fetch_at is None:
         return context
-    if context.now < at:
-        return context.wake_by(at)
-    return context.update(tool_at=None).emit(FetchTool(tool=tool))
+    if context.now < fetch_at:
+        return context.wake_by(fetch_at)
+    return context.update(fetch_tool_at=None).emit(FetchTool(tool=tool))
 
 
 def plan_restart(context: Context) -> Context:
@@ -112,78 +122,89 @@ def plan_restart(context: Context) -> Context:
 
 
 def plan_stop(context: Context) -> Context:
-    """SIGTERM, and SIGKILL when that has had its time."""
-    model, etcd = context.model, context.model.etcd
+    """Send SIGTERM to etcd, and SIGKILL when the grace period is over."""
+    model = context.model
+    etcd = model.etcd
     if etcd.process is not Process.ALIVE:
         return context
     if context.now >= model.kill_at:
-        wanted = signal.SIGKILL
+        stop_signal = signal.SIGKILL
     else:
-        wanted = signal.SIGTERM
+        stop_signal = signal.SIGTERM
         context = context.wake_by(model.kill_at)
-    if etcd.signalled in (wanted, signal.SIGKILL):
+    if etcd.signalled in (stop_signal, signal.SIGKILL):
         return context
-    asked = context.ask(SignalEtcd(run=etcd.run, signal=wanted))
-    return asked if asked.commands == context.commands else asked.with_etcd(signalled=wanted)
+    commands_before = context.commands
+    context = context.ask(SignalEtcd(run=etcd.run, signal=stop_signal))
+    # `ask` sends nothing while the same command is in progress or waits for a retry.
+    was_sent = context.commands != commands_before
+    return context.with_etcd(signalled=stop_signal) if was_sent else context
 
 
 def leave(context: Context) -> Context:
-    """End the process; only a failure to find the agent at all is the executor's own."""
+    """Exit the executor, with status 1 only if it never managed to subscribe to the agent.
+
+    A failed task is not a failure of the executor, so the status is 0 then.
+    """
     model = context.model
-    if not model.link.ever:
-        why = (
+    if not model.link.ever_subscribed:
+        reason = (
             f"not subscribed: {model.link.reason}"
             if model.link.reason
             else "no agent was reachable"
         )
-        return context.emit(Exit(status=1, reason=model.remark or why))
-    ending = model.ending
-    failed = ending is not None and ending.state == "TASK_FAILED"
-    return context.emit(Exit(status=0, reason=ending.message if ending and failed else ""))
+        return context.emit(Exit(status=1, reason=model.remark or reason))
+    status = model.ending
+    failed = status is not None and status.state == "TASK_FAILED"
+    return context.emit(Exit(status=0, reason=status.message if status and failed else ""))
 
 
-# The arguments etcd is started with.  Everything that matters is said, whatever its default
+# etcd's arguments.  Every option that matters is set explicitly, whatever its default is.
 
-ETCD_SHARE = 0.8
-"""Of the container's memory; the executor, and pages of the database, need the rest."""
-LOG_SHARE = 0.55
-"""Of the container's memory, for writes that followers may still ask for."""
-LARGEST_WRITE = 1.5 * 1024**2
-"""etcd's own limit for a request."""
+ETCD_MEMORY_SHARE = 0.8
+"""etcd's share of the container's memory.  The executor and database pages need the rest."""
+RAFT_LOG_MEMORY_SHARE = 0.55
+"""The share of the container's memory for log entries that followers may still request."""
+MAX_REQUEST_BYTES = 1.5 * 1024**2
+"""etcd's own limit for the size of a request."""
 
-HOSTS = "--host-whitelist="
+HOST_WHITELIST_OPTION = "--host-whitelist="
 
 
 def command_line(
     spec: MemberSpec, data_directory: str, *, key_file: str, memory: int, disk: int, version: str
 ) -> tuple[str, ...]:
-    """All arguments for a member's etcd.  The scheduler's trial at start-up uses the same.
+    """Return all arguments for a member's etcd.  The scheduler's start-up test uses them too.
 
     An option that the operator has set is not derived from `memory` and `disk` as well: etcd 3.6
     refuses one that is given under both its old and its new name.
     """
-    chosen = set(map(option_name, spec.options))
+    set_by_operator = set(map(option_name, spec.options))
     return (
-        *(one for one in log_arguments(memory, disk, version) if option_name(one) not in chosen),
+        *(
+            argument
+            for argument in log_arguments(memory, disk, version)
+            if option_name(argument) not in set_by_operator
+        ),
         *tls_arguments(spec, key_file, version),
         *arguments(spec, data_directory),
     )
 
 
 def arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
-    """etcd's arguments for this member; understood by 3.4 and by all since."""
-    own = f"{spec.scheme}://{spec.own_host}"
-    ours = {
+    """Return the member's basic arguments, valid since etcd 3.4, and the operator's options."""
+    listen_url = f"{spec.scheme}://{spec.own_host}"
+    basic_options = {
         "name": spec.name,
         "data-dir": data_directory,
         "initial-cluster": spec.initial_cluster,
         "initial-cluster-token": spec.token,
         "initial-cluster-state": spec.initial_cluster_state,
-        "listen-peer-urls": f"{own}:{spec.peer_port}",
+        "listen-peer-urls": f"{listen_url}:{spec.peer_port}",
         "initial-advertise-peer-urls": spec.peer_url,
-        # One port for both, where it takes clients with TLS and without.
+        # A member that accepts clients with and without TLS serves both on the same port.
         "listen-client-urls": ",".join(
-            dict.fromkeys((f"{own}:{spec.client_port}", spec.client_url))
+            dict.fromkeys((f"{listen_url}:{spec.client_port}", spec.client_url))
         ),
         "advertise-client-urls": spec.advertised_url,
         "quota-backend-bytes": str(spec.quota_bytes),
@@ -194,39 +215,44 @@ def arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
         "logger": "zap",
         "log-outputs": "stderr",
     }
-    # One of them may say where to listen for who asks for metrics.
-    options = (one.replace(f"//{spec.host}:", f"//{spec.own_host}:") for one in spec.options)
-    # And one by which host names clients may ask; without TLS it is for this executor, too.
+    # An option may contain a URL to listen on, such as that for metrics.  Behind a NAT, etcd must
+    # listen on the local address.
+    options = (text.replace(f"//{spec.host}:", f"//{spec.own_host}:") for text in spec.options)
+    # Without TLS, the host whitelist applies to this executor too, so add the member's addresses.
     hosts = ",".join(dict.fromkeys((spec.host.strip("[]"), spec.own_host.strip("[]"))))
-    options = (f"{one},{hosts}" if one.startswith(HOSTS) else one for one in options)
-    return (*(f"--{name}={value}" for name, value in ours.items()), *options)
+    options = (
+        f"{text},{hosts}" if text.startswith(HOST_WHITELIST_OPTION) else text for text in options
+    )
+    return (*(f"--{name}={value}" for name, value in basic_options.items()), *options)
 
 
 def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
-    """How many of its latest writes etcd may keep, where the container has so many bytes of memory
-    and disk; 0 for unlimited, or unknown.
+    """Return the options that fit etcd's raft log into the container's memory and disk.
 
-    By default it keeps 5,000 to 105,000 in memory, and up to 100,000 on the disk, whatever their
-    size: large values would kill it, and again at each start.  Followers that missed more than it
-    keeps in memory are sent the whole database.
+    Both limits are in bytes, and 0 means unlimited or unknown.  By default, etcd keeps 5,000 to
+    105,000 entries in memory and up to 100,000 on disk, whatever their size.  Large values would
+    get it killed, and again after every restart.  A follower that has missed more entries than are
+    kept in memory receives the whole database.
     """
     if not memory and not disk:
         return ()
-    in_memory = int(memory * LOG_SHARE / LARGEST_WRITE)
-    on_disk = int(disk * RECENT_SHARE / LARGEST_WRITE)
-    most = min(in_memory // 3 if memory else 10_000, on_disk if disk else 10_000, 10_000)
-    snapshot_count = max(most, 10)
+    entries_in_memory = int(memory * RAFT_LOG_MEMORY_SHARE / MAX_REQUEST_BYTES)
+    entries_on_disk = int(disk * RECENT_SHARE / MAX_REQUEST_BYTES)
+    max_entries = min(
+        entries_in_memory // 3 if memory else 10_000, entries_on_disk if disk else 10_000, 10_000
+    )
+    snapshot_count = max(max_entries, 10)
     options = [f"--snapshot-count={snapshot_count}"]
     if memory:  # versions without this option always keep 5,000 more
-        catch_up = min(max(in_memory - snapshot_count, 20), 5_000)
-        options += option("snapshot-catchup-entries", catch_up, version)
-    if disk and (files := DiskBudget(size=disk).log_files) < LOG_FILES:
-        options.append(f"--max-wals={files}")
+        catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
+        options += option("snapshot-catchup-entries", catch_up_entries, version)
+    if disk and (wal_files := DiskBudget(size=disk).log_files) < LOG_FILES:
+        options.append(f"--max-wals={wal_files}")
     return tuple(options)
 
 
 def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, ...]:
-    """What else a member with TLS needs; `version` is etcd's."""
+    """Return the TLS options for this etcd `version`, or none if the member does not use TLS."""
     if not spec.secure:
         return ()
     return secure_options(
@@ -238,7 +264,7 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
     )
 
 
-def _listed(spec: MemberSpec) -> list[tuple[str, str]]:
-    """The name and peer URL of each entry in `--initial-cluster`."""
+def _initial_peers(spec: MemberSpec) -> list[tuple[str, str]]:
+    """Return the name and peer URL of each entry in `--initial-cluster`."""
     entries = (entry.partition("=") for entry in spec.initial_cluster.split(",") if entry)
     return [(name, url) for name, _, url in entries]

@@ -1,4 +1,4 @@
-"""What an executor is told at its start, and how patient it is.  Times are in seconds."""
+"""The executor's settings, and its timeouts and retry limits.  Times are in seconds."""
 
 from __future__ import annotations
 
@@ -11,92 +11,94 @@ PROBE_INTERVAL = 30.0
 
 @frozen(kw_only=True)
 class Settings:
-    """From the agent's environment variables and the flags."""
+    """The settings that come from the agent's environment variables and from the flags."""
 
     identity: str
-    """Tells this executor from every other one: framework, executor, container."""
+    """Identifies this executor uniquely, by its framework, executor and container ids."""
     sandbox: str
-    """Its path on the agent's host, where an operator finds the data."""
+    """The sandbox's path on the agent's host, where an operator finds the data."""
     etcd_binary: str = "./etcd"
     checkpoint: bool = False
-    """Whether the agent, when it comes back, expects us to be still there."""
+    """Whether a restarted agent expects this executor to be still running."""
     recovery_timeout: float = 900.0
-    """How long to wait, with checkpoint, for an agent that has given us no task or has forgotten
-    this executor."""
+    """How long to wait for a checkpointing agent that has sent no task or has forgotten this
+    executor."""
     backoff_max: float = 2.0
-    """How soon an agent that was restarted wants us subscribed again, or it kills us."""
+    """A restarted agent kills an executor that does not subscribe again within this time."""
     shutdown_grace: float = 5.0
-    """How long after SHUTDOWN the agent kills us and all we started."""
+    """How long after SHUTDOWN the agent kills the executor and its child processes."""
     serve_when_drained: bool = False
-    """Whether DRAIN_AGENT ends nothing: the scheduler replaces the member first."""
+    """Whether the member keeps serving after DRAIN_AGENT until the scheduler has replaced it."""
     tool: Tool | None = None
-    """What restores snapshots; fetched once the member serves."""
+    """The program that restores snapshots.  It is downloaded once the member serves."""
     probe_interval: float = PROBE_INTERVAL
-    """Between two looks at an etcd that serves: its end is noticed without, and its health is the
-    scheduler's to watch."""
+    """The time between probes of an etcd that serves.  It can be long: an exit is noticed without a
+    probe, and the scheduler monitors the member's health."""
 
     @property
     def stop_within(self) -> float:
-        """The longest that stopping etcd may take, so that its end can still be reported."""
+        """Return how long stopping etcd may take, so that there is still time to report its
+        exit."""
         return self.shutdown_grace - min(2.0, 0.2 * self.shutdown_grace)
 
 
-FIRST_SUBSCRIBE_WITHIN = 60.0
-"""How long to try to subscribe for the first time, where the agent expects nobody back."""
+FIRST_SUBSCRIBE_TIMEOUT = 60.0
+"""How long to try the first subscription if the agent does not checkpoint."""
 
 BACKOFF_FIRST = 0.1
-"""The longest pause after the first failed attempt to subscribe; it doubles with each further
-one."""
+"""The longest pause after the first failed attempt to subscribe.  It doubles with each failure."""
 
-UPDATE_AGAIN_AFTER = 10.0
-"""An update that the agent took but did not acknowledge is sent again (it takes it only once)."""
+UPDATE_RESEND_SECONDS = 10.0
+"""When to resend an update that the agent accepted but did not acknowledge.  The agent ignores
+duplicates."""
 
-UPDATE_RETRY_AFTER = 1.0
-"""The pause after an update did not reach the agent, though we are subscribed."""
+UPDATE_RETRY_SECONDS = 1.0
+"""The pause after an update failed to reach the agent although the executor is subscribed."""
 
-REPORT_WITHIN = 5.0
-"""How long to wait for the acknowledgement of the last word before leaving without it."""
+FINAL_UPDATE_TIMEOUT = 5.0
+"""How long to wait for the acknowledgement of the final status update before exiting anyway."""
 
 TOOL_AFTER = 5.0
-"""How long a member has served when its tool is fetched: until then others may be starting."""
+"""How long a member serves before it downloads the restore tool.  Others may still be starting."""
 
 TOOL_AGAIN = 60.0
-"""The pause after the tool could not be fetched."""
+"""The pause after a failed download of the restore tool."""
 
 BOOTSTRAP_WAIT = 0.5
 """How long a member of a new cluster waits at most, for each member that is listed before it.  The
 limits differ, so members still start one by one if the first is missing."""
 
-PROBE_PACES = ((1.0, 0.02), (5.0, 0.05), (30.0, 0.25))
-"""(age of the process, pause between probes): quick at first, because others wait for RUNNING."""
+STARTUP_PROBE_INTERVALS = ((1.0, 0.02), (5.0, 0.05), (30.0, 0.25))
+"""Pairs of (maximum age of the process, pause between probes) for an etcd that does not serve.
+Probes are frequent at first, because other members wait for TASK_RUNNING."""
 
-PROBE_PACE_UNWELL = 1.0
-PROBE_PACE_LONG_UNWELL = 5.0
-LONG_UNWELL = 60.0
-"""After so long without serving, seconds count less."""
+NOT_SERVING_PROBE_INTERVAL = 1.0
+LONG_OUTAGE_PROBE_INTERVAL = 5.0
+LONG_OUTAGE_SECONDS = 60.0
+"""After this long without serving, a delay of a few seconds hardly matters, so probes slow down."""
 
 UNHEALTHY_AFTER = 5.0
-"""A running member is called unhealthy after not having been a serving voter for so long."""
+"""A running member is reported as unhealthy after this long without being a serving voter."""
 
 RESTART_PAUSE_FIRST = 1.0
 RESTART_PAUSE_MAX = 30.0
 RESTART_PAUSE_MAX_ON_FULL_DISK = 5.0
-"""Shorter, so that the member serves again soon after space was freed."""
+"""This is shorter, so that the member serves again soon after space was freed."""
 
 RESTARTS_MAX = 5
-"""After this many restarts without serving for SERVED_WELL, etcd counts as crashing.  An executor
-without data then fails its task.  One with data reports it, and continues to retry."""
+"""After this many restarts without serving for CRASH_RESET_SECONDS, etcd counts as crashing.  An
+executor without data then fails its task.  One with data reports it, and continues to retry."""
 
 STAYS_UP = 10.0
 """An etcd that has run for this long no longer counts as down, even if it does not answer: without
 a quorum, etcd before 3.6 does not open its client port."""
 
-SERVED_WELL = 60.0
-"""After serving for so long, earlier crashes are forgotten."""
+CRASH_RESET_SECONDS = 60.0
+"""After etcd has served for this long, its earlier crashes are forgotten."""
 
 FAILED_SEEDS_KEPT = 2
-"""How many failed seeds' data stays in the sandbox; what was set aside for them always does."""
+"""How many failed seeds keep their data in the sandbox.  This never limits the original data."""
 
 ROOM_LOOK_EVERY = 10.0
-"""Between two looks at the container's disk while something is kept that may go; agents look every
-15 s."""
+"""The time between checks of the disk usage while there are files that could be deleted.  Agents
+check every 15 s."""

@@ -1,10 +1,9 @@
-"""Snapshots: made to measure the member, or restored in its place.
+"""Saves the snapshots by which the scheduler compares members, and restores one as a seed.
 
-A member is measured by a snapshot of its running etcd, or of what a copy of its data shows; where
-there is no data it is the snapshot of a backup.  The change log can extend it into a second one.
-Seeding sets the member's data aside, and restores the chosen snapshot where it was.  What is
-started on it afterwards is a member of a new cluster, alone, under the same name and peer URL.
-Undoing that is `holding.py`'s.
+A member's snapshot comes from its running etcd, from a copy of its data ("measuring" the copy), or
+from a backup if there is no data.  The change log can extend it into a second snapshot.  Seeding
+sets the member's data aside, and restores the chosen snapshot in its place.  etcd then starts as
+the only member of a new cluster, with the same name and peer URL.  `holding.py` undoes a seed.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.etcd.raft_log import Tail
-from etcdmesos.executor.certificates import lacking
+from etcdmesos.executor.certificates import lacks_certificate
 from etcdmesos.executor.commands import (
     WORK,
     FetchSnapshot,
@@ -22,9 +21,15 @@ from etcdmesos.executor.commands import (
     WriteExtended,
 )
 from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExtended, SnapshotSaved
-from etcdmesos.executor.holding import FOLDER, aside_path, old_snapshots, plan_cancel, room_of
-from etcdmesos.executor.model import Context, Crashes, LogEnd, Own, Process
-from etcdmesos.executor.orders import refused
+from etcdmesos.executor.holding import (
+    FOLDER,
+    aside_path,
+    discard_old_snapshots,
+    plan_cancel,
+    reclaimable_space,
+)
+from etcdmesos.executor.model import Context, Crashes, LogEnd, OriginalMember, Process
+from etcdmesos.executor.orders import fail_command
 from etcdmesos.executor.plans import tls_arguments
 from etcdmesos.protocol.orders import (
     ExtendSnapshot,
@@ -37,71 +42,78 @@ from etcdmesos.statemachine.context import event_of
 
 
 def take_saved(context: Context) -> Context:
-    """A snapshot is there, and stands for the member's data unless that has gone on since."""
-    event, model, reseed = event_of(context, SnapshotSaved), context.model, context.model.reseed
+    """Record a saved snapshot, and make it the member's snapshot unless it is out of date."""
+    event = event_of(context, SnapshotSaved)
+    model = context.model
+    reseed = model.reseed
     snapshot = event.snapshot
     if isinstance(context.ended, RunCopy):
         snapshot = evolve(snapshot, tail=context.ended.tail)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
-    said = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(remark=said)
+    message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
+    context = context.with_reseed(kept=kept).update(remark=message)
     if event.of_copy and not reseed.measuring:
-        return context
+        return context  # no longer wanted
     if event.of_copy:
         context = context.with_reseed(measuring=False, fetch=None)
-    earlier = event.generation != model.record.generation and model.record.held is None
-    if reseed.released or earlier or (reseed.snapshot is not None and not event.of_copy):
+    # A snapshot for an earlier attempt is valid only if the hold has kept the data from changing.
+    outdated = event.generation != model.record.generation and model.record.held is None
+    redundant = reseed.snapshot is not None and not event.of_copy
+    if reseed.released or outdated or redundant:
         return context
     context = context.with_reseed(snapshot=snapshot, snapshot_wanted=False, extended=None)
-    return old_snapshots(context)
+    return discard_old_snapshots(context)
 
 
 def take_extended(context: Context) -> Context:
-    """The extended snapshot is there.  It counts only if it is still wanted."""
-    snapshot, reseed = event_of(context, SnapshotExtended).snapshot, context.model.reseed
+    """Record a snapshot that was extended from the change log, and use it if it is still wanted."""
+    snapshot = event_of(context, SnapshotExtended).snapshot
+    reseed = context.model.reseed
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
-    said = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(remark=said)
+    message = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
+    context = context.with_reseed(kept=kept).update(remark=message)
     command = context.ended
     if not isinstance(command, WriteExtended) or command.order != reseed.extend:
         return context
+    # The change log has only committed revisions, so the uncommitted tail now starts after them.
     tail = command.snapshot.tail
     tail = tail and evolve(tail, after_revision=command.order.revision)
     return context.with_reseed(extend=None, extended=evolve(snapshot, tail=tail))
 
 
-def extension_failed(context: Context, order: ExtendSnapshot, reason: str) -> Context:
-    """The failure is reported only to the scheduler that gave the order."""
-    if context.model.reseed.extend != order:
+def handle_extend_failure(context: Context, command: ExtendSnapshot, reason: str) -> Context:
+    """Record that extending the snapshot failed.  Only the scheduler that asked is informed."""
+    if context.model.reseed.extend != command:
         return context
     context = context.with_reseed(extend=None)
-    ours = order.epoch == context.model.record.epoch
-    return refused(context, ExtendSnapshot, reason) if ours else context
+    same_scheduler = command.epoch == context.model.record.epoch
+    return fail_command(context, ExtendSnapshot, reason) if same_scheduler else context
 
 
-def snapshot_failed(context: Context, generation: int, reason: str) -> Context:
-    """There is no snapshot of the running etcd."""
+def handle_snapshot_failure(context: Context, generation: int, reason: str) -> Context:
+    """Report that a snapshot of the running etcd failed, unless it was for an earlier attempt."""
     if generation != context.model.record.generation:
         return context
-    return refused(context.with_reseed(snapshot_wanted=False), TakeSnapshot, reason)
+    return fail_command(context.with_reseed(snapshot_wanted=False), TakeSnapshot, reason)
 
 
-def copy_failed(context: Context, reason: str) -> Context:
-    """There is no snapshot of the stopped member's data; the data is as it was."""
-    return refused(context.with_reseed(measuring=False), MeasureCopy, reason)
+def handle_copy_failure(context: Context, reason: str) -> Context:
+    """Report that a snapshot of the stopped member's data failed.  The data is unchanged."""
+    return fail_command(context.with_reseed(measuring=False), MeasureCopy, reason)
 
 
-def fetch_failed(context: Context, url: str, reason: str) -> Context:
-    """There is no backup here; or none from an address that is not wanted any more."""
-    wanted = context.model.reseed.fetch
-    if wanted is None or wanted.url != url:
+def handle_fetch_failure(context: Context, url: str, reason: str) -> Context:
+    """Report that downloading a backup failed, unless `url` is no longer the requested one."""
+    requested = context.model.reseed.fetch
+    if requested is None or requested.url != url:
         return context
-    return refused(context.with_reseed(measuring=False, fetch=None), FetchBackup, reason)
+    return fail_command(context.with_reseed(measuring=False, fetch=None), FetchBackup, reason)
 
 
 def plan_snapshot(context: Context) -> Context:
-    """Save a snapshot of the running etcd if one was ordered."""
-    model, reseed = context.model, context.model.reseed
+    """Save a snapshot of the running etcd if the scheduler has requested one."""
+    model = context.model
+    reseed = model.reseed
     assert model.spec is not None
     saving = model.under_way(SaveSnapshot)
     if saving or not reseed.snapshot_wanted or model.etcd.process is not Process.ALIVE:
@@ -112,96 +124,107 @@ def plan_snapshot(context: Context) -> Context:
             client_url=model.spec.client_url,
             path=f"{FOLDER}/{model.record.generation}/snapshot.db",
             data_directory=model.data_directory,
-            room=room_of(model),
+            room=reclaimable_space(model),
             user_token=reseed.user_token,
         )
     )
 
 
 def plan_copy(context: Context) -> Context:
-    """Run a copy of the held data once, fetch a backup, or extend the snapshot; end that if it is
-    no longer wanted."""
-    model, reseed = context.model, context.model.reseed
+    """Produce the snapshot that the scheduler wants from a held member, and cancel unwanted work.
+
+    That means extending the snapshot, downloading a backup, or running etcd on a copy of the data.
+    """
+    model = context.model
+    reseed = model.reseed
     assert model.spec is not None
-    working = model.under_way(*WORK)
-    if model.record.held is None and working:
+    operation = model.under_way(*WORK)
+    if model.record.held is None and operation:
         return plan_cancel(context)
-    if isinstance(working, WriteExtended):
-        return context if working.order == reseed.extend else plan_cancel(context)
+    if isinstance(operation, WriteExtended):
+        return context if operation.order == reseed.extend else plan_cancel(context)
     if reseed.extend is not None:
-        return context if working else _extend(context, reseed.extend)
+        return context if operation else _start_extension(context, reseed.extend)
     if reseed.fetch is not None:
         return _plan_fetch(context, reseed.fetch)
-    if working or lacking(model):
+    if operation or lacks_certificate(model):
         return context
-    generation, end = model.record.generation, reseed.log_end or LogEnd()
+    generation = model.record.generation
+    log_end = reseed.log_end or LogEnd()
     return context.ask(
         RunCopy(
             generation=generation,
             data_directory=model.data_directory,
             copy_directory=f"{FOLDER}/{generation}/copy",
             name=model.spec.name,
-            applied_index=max(end.commit_index, end.last_index),
-            tail=_tail(end, reseed.snapshot),
+            applied_index=max(log_end.commit_index, log_end.last_index),
+            tail=_unconfirmed_tail(log_end, reseed.snapshot),
             path=f"{FOLDER}/{generation}/copy.db",
             ports=(model.spec.client_port, model.spec.peer_port),
             tls=tls_arguments(model.spec, model.certificate.key_file, model.etcd_version),
-            room=room_of(model),
+            room=reclaimable_space(model),
         )
     )
 
 
-def _tail(end: LogEnd, live: SavedSnapshot | None) -> Tail | None:
-    """What a copy gets from the log without proof that it is committed.  etcd applies only
-    committed entries, so its database and its own snapshot are such proof."""
-    index = max(end.commit_index, live.applied_index if live else 0)
-    revision = max(1, end.revision, live.revision if live else 0)
-    tail = Tail(after_index=index, after_revision=revision, term=end.last_term)
-    return tail if end.last_index > index else None
+def _unconfirmed_tail(log_end: LogEnd, live_snapshot: SavedSnapshot | None) -> Tail | None:
+    """Return the last log entries that are not known to be committed, or None if there are none.
+
+    etcd applies only committed entries, so whatever is in its database or in a snapshot of the
+    running etcd is committed.
+    """
+    committed_index = max(log_end.commit_index, live_snapshot.applied_index if live_snapshot else 0)
+    revision = max(1, log_end.revision, live_snapshot.revision if live_snapshot else 0)
+    tail = Tail(after_index=committed_index, after_revision=revision, term=log_end.last_term)
+    return tail if log_end.last_index > committed_index else None
 
 
-def _extend(context: Context, order: ExtendSnapshot) -> Context:
-    """A second extension gets another file, as the first one may still become the seed."""
-    model, reseed = context.model, context.model.reseed
+def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
+    """Start to write a new snapshot from the member's snapshot plus the change log."""
+    model = context.model
+    reseed = model.reseed
     assert reseed.snapshot is not None
     assert model.spec is not None
-    path = f"{FOLDER}/{order.generation}/extended.db"
+    path = f"{FOLDER}/{command.generation}/extended.db"
+    # A second extension gets another file, because the first one may still become the seed.
     if reseed.extended is not None and reseed.extended.path == path:
-        path = f"{FOLDER}/{order.generation}/extended-again.db"
-    writing = WriteExtended(
-        order=order,
+        path = f"{FOLDER}/{command.generation}/extended-again.db"
+    write = WriteExtended(
+        order=command,
         snapshot=reseed.snapshot,
         path=path,
         quota=model.spec.quota_bytes,
-        room=room_of(model),
+        room=reclaimable_space(model),
     )
-    return context.ask(writing)
+    return context.ask(write)
 
 
-def _plan_fetch(context: Context, order: FetchBackup) -> Context:
-    """Fetch it; first end what comes from another address: its scheduler may be gone."""
-    generation, working = context.model.record.generation, context.model.under_way(*WORK)
-    if working:
-        ours = isinstance(working, FetchSnapshot) and working.url == order.url
-        return context if ours else plan_cancel(context)
+def _plan_fetch(context: Context, command: FetchBackup) -> Context:
+    """Download the backup.  First cancel a download from another URL: its scheduler may be gone."""
+    generation = context.model.record.generation
+    operation = context.model.under_way(*WORK)
+    if operation:
+        same_download = isinstance(operation, FetchSnapshot) and operation.url == command.url
+        return context if same_download else plan_cancel(context)
     return context.ask(
         FetchSnapshot(
             generation=generation,
-            url=order.url,
-            size=order.size,
-            sha256=order.sha256,
-            revision=order.revision,
+            url=command.url,
+            size=command.size,
+            sha256=command.sha256,
+            revision=command.revision,
             path=f"{FOLDER}/{generation}/backup.db",
-            seconds=order.seconds,
-            idle_seconds=order.idle_seconds,
-            room=room_of(context.model),
+            seconds=command.seconds,
+            idle_seconds=command.idle_seconds,
+            room=reclaimable_space(context.model),
         )
     )
 
 
 def take_seed(context: Context) -> Context:
-    """From here on the member is the seed: etcd may run, as another cluster's only member."""
-    seed, spec = context.model.reseed.seed, context.model.spec
+    """End the hold after the seed was restored, so that etcd starts a new one-member cluster."""
+    seed = context.model.reseed.seed
+    spec = context.model.spec
     assert seed is not None
     assert spec is not None
     return (
@@ -227,13 +250,13 @@ def take_seed(context: Context) -> Context:
 
 
 def note_restored(context: Context) -> Context:
-    """Restored too late: what it is to be used for is over."""
+    """Log that a seed was restored after its attempt was abandoned or the task began to stop."""
     generation = event_of(context, SeedRestored).generation
     return context.update(remark=f"the seed of generation {generation} is no longer needed")
 
 
 def fail_seed(context: Context) -> Context:
-    """Whatever was done is undone."""
+    """Record that restoring the seed failed, and have the member's original data moved back."""
     reason = event_of(context, CommandFailed).reason
     return context.with_reseed(seed=None, undo=True, failed="seed", reason=reason).update(
         remark=f"seeding failed: {reason}"
@@ -241,18 +264,22 @@ def fail_seed(context: Context) -> Context:
 
 
 def plan_restore(context: Context) -> Context:
-    """Set the data aside and restore the snapshot, once; end that if it is no longer wanted."""
-    model, reseed, spec = context.model, context.model.reseed, context.model.spec
+    """Set the data aside and restore the chosen snapshot, or cancel a seed that is not wanted."""
+    model = context.model
+    reseed = model.reseed
+    spec = model.spec
     if model.under_way(*WORK):
         return plan_cancel(context) if reseed.seed is None else context
     seed = reseed.seed
     assert seed is not None
     assert spec is not None
-    chosen, room = reseed.snapshot_of(seed.snapshot_sha256), room_of(model)
+    chosen = reseed.find_snapshot(seed.snapshot_sha256)
+    space = reclaimable_space(model)
     assert chosen is not None
     if reseed.snapshot is not None and chosen != reseed.snapshot:
-        room = evolve(room, spare=(*room.spare, reseed.snapshot.path))
-    own = Own(
+        # The extended snapshot was chosen, so the plain one may be deleted to free space.
+        space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
+    original = OriginalMember(
         generation=seed.generation,
         spec=spec,
         cluster_id=model.cluster_id,
@@ -263,7 +290,7 @@ def plan_restore(context: Context) -> Context:
     aside = aside_path(model, seed.generation)
     return (
         context.with_record(seeded=seed.generation)
-        .with_reseed(seed_ran=False, own=own, kept=(*reseed.kept, aside))
+        .with_reseed(seed_ran=False, original=original, kept=(*reseed.kept, aside))
         .ask(
             RestoreSeed(
                 generation=seed.generation,
@@ -276,7 +303,7 @@ def plan_restore(context: Context) -> Context:
                 peer_url=spec.peer_url,
                 token=seed.token,
                 bump_revision=seed.bump_revision,
-                room=room,
+                room=space,
             )
         )
     )

@@ -1,6 +1,6 @@
-"""Actions that decide how it ends: what the last update will say, and how long etcd may take.
+"""Actions that end the task: they choose its final status, and how long etcd may take to stop.
 
-The last update itself is for `agent` to make, once etcd has been reaped.
+`agent.py` sends the final status update, but only after etcd has been reaped.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.agent import queue_update
-from etcdmesos.executor.crashes import DATA_GONE, crash_of, how_it_ended, no_process
+from etcdmesos.executor.crashes import DATA_GONE, describe_crash, how_it_ended, no_process
 from etcdmesos.executor.events import (
     CommandFailed,
     DataMissing,
@@ -28,31 +28,34 @@ KILLED = "TASK_KILLED"
 INVALID = "REASON_TASK_INVALID"
 
 
-def spec_problem(context: Context) -> str:
-    """What is wrong with the member description of a task just launched, "" if nothing is."""
+def launch_blocker(context: Context) -> str:
+    """Return why the task that was just launched is invalid, or "" if it is valid."""
     try:
         spec = MemberSpec.from_json(event_of(context, TaskLaunched).data)
     except EtcdMesosError as error:
         return str(error)
     if spec.epoch < context.model.record.epoch:
-        seen = context.model.record.epoch
-        return f"launched by an old scheduler: its epoch is {spec.epoch}, but the newest is {seen}"
+        newest = context.model.record.epoch
+        return (
+            f"launched by an old scheduler: its epoch is {spec.epoch}, but the newest is {newest}"
+        )
     return ""
 
 
 def refuse_task(context: Context) -> Context:
     """Fail a task that does not describe a valid member."""
     event = event_of(context, TaskLaunched)
-    return _fail(
+    return _fail_task(
         context.update(task=Task(id=event.task_id, info=event.task_info)),
-        spec_problem(context),
+        launch_blocker(context),
         INVALID,
     )
 
 
 def refuse_second_task(context: Context) -> Context:
     """Fail a second task without disturbing the first task's member."""
-    event, task = event_of(context, TaskLaunched), context.model.task
+    event = event_of(context, TaskLaunched)
+    task = context.model.task
     if task is not None and task.id == event.task_id:
         return context.update(remark="the agent sent the same task again")
     message = "an executor runs only one member, and this one already has its task"
@@ -65,80 +68,90 @@ def refuse_second_task(context: Context) -> Context:
 
 
 def fail_preparation(context: Context) -> Context:
-    """etcd cannot be started here."""
+    """Fail the task, because etcd cannot be started on this agent."""
     reason = event_of(context, CommandFailed).reason
-    return _fail(context, f"etcd cannot be started here: {reason}")
+    return _fail_task(context, f"etcd cannot be started here: {reason}")
 
 
 def fail_data_gone(context: Context) -> Context:
-    """A member never starts anew under its old name: it would have forgotten its votes."""
-    return _fail(no_process(context), DATA_GONE, for_good=True)
+    """Fail the task permanently, because etcd has exited and its data is gone.
+
+    A member never starts empty under its old name, as it would have forgotten its votes.
+    """
+    return _fail_task(no_process(context), DATA_GONE, for_good=True)
 
 
 def fail_data_missing(context: Context) -> Context:
-    """There is nothing to go on from, and a member never starts anew under its old name."""
+    """Fail the task permanently, because the data of the member's earlier task was not found.
+
+    A member never starts empty under its old name, as it would have forgotten its votes.
+    """
     reason = event_of(context, DataMissing).reason
-    return _fail(context, f"{DATA_GONE}: {reason}", for_good=True)
+    return _fail_task(context, f"{DATA_GONE}: {reason}", for_good=True)
 
 
 def fail_crashes(context: Context) -> Context:
-    """Restarting has not helped, and there is no data to keep."""
-    message = f"{crash_of(context)}; gave up after {RESTARTS_MAX} restarts"
-    return _fail(no_process(context), message)
+    """Fail the task, because etcd keeps crashing and there is no data to keep."""
+    message = f"{describe_crash(context)}; gave up after {RESTARTS_MAX} restarts"
+    return _fail_task(no_process(context), message)
 
 
 def note_drain(context: Context) -> Context:
-    """Go on, and have the scheduler told: it ends the task when another member serves."""
-    remark = "the agent is being drained: this member runs until the scheduler has replaced it"
-    return context.update(draining=True, remark=remark)
+    """Keep running on a draining agent.  The scheduler kills the task once a replacement serves."""
+    message = "the agent is being drained: this member runs until the scheduler has replaced it"
+    return context.update(draining=True, remark=message)
 
 
 def stop_for_kill(context: Context) -> Context:
-    """End etcd because the scheduler wants it so."""
+    """Start to stop etcd after a KILL, with the KILL's grace period or else the task's."""
     event = event_of(context, KillAsked)
     spec = context.model.spec
     assert spec is not None
-    asked = spec.grace_seconds if event.grace_seconds is None else event.grace_seconds
-    return _stop(context, "killed", asked)
+    grace = spec.grace_seconds if event.grace_seconds is None else event.grace_seconds
+    return _stop_task(context, "killed", grace)
 
 
 def stop_for_shutdown(context: Context) -> Context:
-    """End etcd before the agent, or whoever sent the signal, ends us."""
-    by = event_of(context, ShutdownAsked).by
-    return _stop(context, f"shut down: {by}", context.model.settings.stop_within)
+    """Start to stop etcd before the agent, or the sender of the signal, kills the executor."""
+    sender = event_of(context, ShutdownAsked).by
+    return _stop_task(context, f"shut down: {sender}", context.model.settings.stop_within)
 
 
 def stop_without_agent(context: Context) -> Context:
     """Stop etcd, because the agent will never take this executor back."""
     model = context.model
-    why = f" ({model.link.reason})" if model.link.reason else ""
-    return _stop(context, f"the agent is permanently lost{why}", model.settings.stop_within)
+    detail = f" ({model.link.reason})" if model.link.reason else ""
+    return _stop_task(context, f"the agent is permanently lost{detail}", model.settings.stop_within)
 
 
 def hasten_kill(context: Context) -> Context:
-    """A further KILL may shorten the time etcd has left, never prolong it."""
+    """Let a repeated KILL shorten etcd's remaining grace period, but never extend it."""
     grace = event_of(context, KillAsked).grace_seconds
-    return context if grace is None else _hasten(context, grace)
+    return context if grace is None else _shorten_grace(context, grace)
 
 
 def hasten_shutdown(context: Context) -> Context:
-    """The agent ends us after its grace period, whatever the kill allowed."""
-    return _hasten(context, context.model.settings.stop_within)
+    """Shorten etcd's grace period after SHUTDOWN, as the agent's own one applies despite a KILL."""
+    return _shorten_grace(context, context.model.settings.stop_within)
 
 
 def unknown_kill(context: Context) -> Context:
-    """Say that a KILL named another task."""
+    """Log and ignore a KILL for another task."""
     return context.update(
         remark=f"ignored a KILL for another task, {event_of(context, KillAsked).task_id}"
     )
 
 
-def _fail(context: Context, message: str, reason: str = "", *, for_good: bool = False) -> Context:
-    ending = Ending(state=FAILED, message=message, reason=reason, for_good=for_good)
-    return context.update(ending=ending, remark=message)
+def _fail_task(
+    context: Context, message: str, reason: str = "", *, for_good: bool = False
+) -> Context:
+    """Set the final status to TASK_FAILED.  `for_good` means that the member's data is gone."""
+    status = Ending(state=FAILED, message=message, reason=reason, for_good=for_good)
+    return context.update(ending=status, remark=message)
 
 
-def _stop(context: Context, message: str, grace: float) -> Context:
+def _stop_task(context: Context, message: str, grace: float) -> Context:
+    """Set the final status to TASK_KILLED, and give etcd at most `grace` seconds to exit."""
     grace = max(0.0, min(grace, context.model.settings.stop_within))
     return context.update(
         ending=Ending(state=KILLED, message=message),
@@ -147,14 +160,17 @@ def _stop(context: Context, message: str, grace: float) -> Context:
     )
 
 
-def _hasten(context: Context, grace: float) -> Context:
+def _shorten_grace(context: Context, grace: float) -> Context:
+    """Make sure that etcd is killed at most `grace` seconds from now."""
     return context.update(kill_at=min(context.model.kill_at, context.now + max(0.0, grace)))
 
 
 def add_how_it_ended(context: Context) -> Context:
-    """Add to the last word how etcd ended."""
-    ending = context.model.ending
-    assert ending is not None
+    """Append etcd's exit status to the message of the task's final status."""
+    status = context.model.ending
+    assert status is not None
     exited = event_of(context, EtcdExited)
-    how = how_it_ended(exited.wait_status, exited.log_tail)
-    return context.update(ending=evolve(ending, message=f"{ending.message}; etcd {how}"))
+    exit_description = how_it_ended(exited.wait_status, exited.log_tail)
+    return context.update(
+        ending=evolve(status, message=f"{status.message}; etcd {exit_description}")
+    )
