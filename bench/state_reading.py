@@ -32,7 +32,7 @@ def _most_memory() -> float:
 
 
 def _ours() -> Callable[[int, str], int]:
-    from etcdmesos.adapters.mesos.framework import FixedMaster
+    from etcdmesos.adapters.mesos.master_detection import FixedMaster
     from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader
     from etcdmesos.mesos.master_state import StateReading
 

@@ -25,12 +25,12 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.adapters.admin_tokens import make_token
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
-from etcdmesos.adapters.secret_file import make_token
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cli import (
     flags,

@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Any, Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, Wanted
-from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import CREDENTIAL_FLAGS, Credentials
+from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage

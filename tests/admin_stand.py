@@ -10,9 +10,10 @@ from contextlib import closing, contextmanager
 
 from attrs import define
 
-from etcdmesos.adapters.admin.event_log import EventLog, step_log
+from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
+from etcdmesos.adapters.admin.step_log import step_log
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.stores.memory import MemoryStore
 from etcdmesos.cluster.controller import Controller

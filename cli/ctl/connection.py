@@ -6,7 +6,7 @@ import logging
 import sys
 from collections.abc import Mapping
 
-from etcdmesos.adapters.secret_file import checked_token
+from etcdmesos.adapters.admin_tokens import checked_token
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
 from etcdmesos.cli.settings import FlagValues

@@ -1,5 +1,5 @@
-"""What turns the outside into events and commands into calls.
+"""Turns what happens outside the process into events, and commands into calls.
 
-A folder for each peer.  Nothing here decides, and nothing outside of `etcdmesos.adapters` and the
-daemons imports it.
+Each folder covers one peer or subject.  The decision code never imports this package.
+docs/internals/architecture.md lists the folders in the order in which they may import each other.
 """

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 
 from attrs import field, frozen
 
+from etcdmesos.adapters.admin_tokens import checked_token, read_token
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
-from etcdmesos.adapters.secret_file import checked_token, read_token
 from etcdmesos.client import closure, outcomes
 from etcdmesos.client.connection import NO_TOKEN, Connection, Schedulers, Token, admin_address
 from etcdmesos.client.dry_runs import DryRuns

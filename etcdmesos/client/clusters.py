@@ -7,8 +7,8 @@ from contextlib import closing
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.client.admin import Client
 from etcdmesos.client.connection import Connection, addresses

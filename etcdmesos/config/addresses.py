@@ -9,7 +9,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.http.listen_socket import numeric
 from etcdmesos.adapters.http.own_address import address_towards, address_towards_any
-from etcdmesos.adapters.mesos.framework import MasterDetector, ZooKeeperMaster
+from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.config.scheduler import SchedulerConfig
 

@@ -9,8 +9,8 @@ from typing import Self
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
-from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
+from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.secret_file import SecretFile, read_secret_of, read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions

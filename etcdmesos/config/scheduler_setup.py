@@ -12,9 +12,10 @@ from typing import Self, TypedDict
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.admin_tokens import TokenFile
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.secret_file import TokenFile, read_user
+from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.cluster.state.constraints import parse as parse_constraints
 from etcdmesos.cluster.state.settings import (

@@ -12,9 +12,10 @@ from signal import Signals
 from etcdmesos.adapters.backups.upload import BackupUpload
 from etcdmesos.adapters.mesos.executor import MesosExecutor
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, MemberProbe
-from etcdmesos.adapters.sandbox.files import SandboxRecord
+from etcdmesos.adapters.sandbox.lock import hold
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity
-from etcdmesos.adapters.sandbox.own_data import hold, move_in
+from etcdmesos.adapters.sandbox.own_data import move_in
+from etcdmesos.adapters.sandbox.record import SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.config.executor import ExecutorConfig, read_settings
 from etcdmesos.daemons.adapter import Adapter, attach

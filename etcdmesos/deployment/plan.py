@@ -10,9 +10,9 @@ from pathlib import Path, PurePosixPath
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.admin_tokens import new_token
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.certificates.authority import new_authority
-from etcdmesos.adapters.secret_file import new_token
 from etcdmesos.certificates.contents import CA_LIFETIME, CLOCKS_APART
 from etcdmesos.config.master import master_hosts, zookeeper_url
 from etcdmesos.config.programs import find_etcd

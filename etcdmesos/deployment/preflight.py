@@ -15,8 +15,8 @@ from attrs import evolve, fields_dict
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.targets.trial_write import try_writing
-from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import (
     AGENTS_PATHS,
     FLAGS_PATHS,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.admin.event_log import LASTING, Waits
+from etcdmesos.adapters.admin.step_log import LASTING, Waits
 from etcdmesos.cli.logs import say
 from etcdmesos.cluster.reason import Code, Reason
 

@@ -9,7 +9,7 @@ import pytest
 
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.own_address import address_towards_any
-from etcdmesos.adapters.mesos.framework import FixedMaster, ZooKeeperMaster
+from etcdmesos.adapters.mesos.master_detection import FixedMaster, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.daemons.scheduler import SchedulerConfig

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.secret_file import TokenFile, read_token, read_tokens
+from etcdmesos.adapters.admin_tokens import TokenFile, read_token, read_tokens
 from etcdmesos.errors import BadUsage
 from tests.admin_stand import scheduler
 

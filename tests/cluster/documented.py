@@ -4,7 +4,7 @@ from functools import cache
 
 import jsonschema_rs
 
-from etcdmesos.adapters.admin.operations import document
+from etcdmesos.adapters.admin.openapi import document
 from etcdmesos.cluster.status import v1
 from tests.cluster import make
 

@@ -6,7 +6,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcdmesos.adapters.admin.event_log import EventLog, happenings
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.step_log import happenings
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make

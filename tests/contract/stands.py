@@ -17,8 +17,10 @@ from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
 
-from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
-from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
+from etcdmesos.adapters.mesos.scheduler import MesosScheduler
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.commands import Acknowledge, Launch, ReadMasterState, Subscribe
 from etcdmesos.cluster.state.events import (
     CommandDone,

@@ -11,7 +11,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 
-from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from tests import real_zookeeper
 from tests.end_to_end.clusters import local_cluster

@@ -23,7 +23,8 @@ from etcdmesos.adapters.sandbox.etcd_process import (
     etcd_version,
     prepare,
 )
-from etcdmesos.adapters.sandbox.files import FILE, SandboxRecord, is_full
+from etcdmesos.adapters.sandbox.files import is_full
+from etcdmesos.adapters.sandbox.record import FILE, SandboxRecord
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.sandbox.own_data import UnreadableLog, old_entry
+from etcdmesos.adapters.sandbox.own_data import UnreadableLog
 from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.adapters.sandbox.v2_data import old_entry
 from etcdmesos.executor.commands import SearchLog
 from etcdmesos.executor.events import LogSearched
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport

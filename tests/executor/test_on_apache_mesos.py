@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.sandbox.own_data import in_use
+from etcdmesos.adapters.sandbox.lock import in_use
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.embedded.scheduler import Json, Scheduler, get_json

@@ -20,7 +20,8 @@ from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.sandbox import own_data
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
-from etcdmesos.adapters.sandbox.own_data import MOVED_FILE, DataOutOfSight, NoSuchData, hold
+from etcdmesos.adapters.sandbox.lock import hold
+from etcdmesos.adapters.sandbox.own_data import MOVED_FILE, DataOutOfSight, NoSuchData
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd

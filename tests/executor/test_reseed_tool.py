@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.processes.reseed_programs import Cancelled
-from etcdmesos.adapters.sandbox.data_copy import fetch_ahead, obtain
+from etcdmesos.adapters.sandbox.downloads import fetch_ahead, obtain
 from etcdmesos.adapters.sandbox.files import NotInSandbox
 from etcdmesos.protocol.orders import Tool
 from tests.free_ports import free_port

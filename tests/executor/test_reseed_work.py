@@ -21,7 +21,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
-from etcdmesos.adapters.sandbox.files import FILE, HELD_FILE, SandboxRecord
+from etcdmesos.adapters.sandbox.record import FILE, HELD_FILE, SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.etcd.buckets import LEASES

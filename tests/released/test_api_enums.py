@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.admin.operations import document
+from etcdmesos.adapters.admin.openapi import document
 from tests.cluster import make
 from tests.released.api_enums import enums
 

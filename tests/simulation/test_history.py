@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.admin.event_log import PAUSE, EventLog, KeptEvents, happenings
+from etcdmesos.adapters.admin.event_keeper import PAUSE, KeptEvents
+from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
+from etcdmesos.adapters.admin.step_log import happenings
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.state.events import ReplaceAsked

@@ -7,7 +7,8 @@ from itertools import chain
 from starlette.responses import Response, StreamingResponse
 
 from etcdmesos.adapters.admin.posts import Refused
-from etcdmesos.adapters.mesos.master_reading import Sandboxes, Unreadable
+from etcdmesos.adapters.mesos.master_reading import Unreadable
+from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
 from etcdmesos.cluster.leftovers.export import readable_path
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of
 from etcdmesos.cluster.state.model import Model

@@ -7,9 +7,8 @@ document.  What it means is for `etcdmesos.cluster.observe.operator`.
 from __future__ import annotations
 
 import itertools
-import pkgutil
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from datetime import UTC
 from typing import Any
@@ -57,7 +56,6 @@ from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_ru
 from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
-from etcdmesos.statemachine.strict_yaml import load
 
 DryRun = Callable[[Model, float, Mapping[str, Any]], dict[str, Any]]
 """With the fields of what is asked for; `refused` says why nothing would be done, `lines` all of
@@ -284,96 +282,6 @@ OPERATIONS = (
         dry_run=lambda model, now, _told: defrag_dry_run(model, now),
     ),
 )
-
-
-# The OpenAPI document of /v1: openapi.yaml, and a path or two for each operation
-
-PROBLEMS = {
-    "400": "The request is not valid",
-    "401": "The token is missing or wrong",
-    "403": "This scheduler has no token, so it rejects all commands",
-    "409": "Refused: `detail` says why",
-    "413": "The request is too long",
-    "504": "No answer yet: /v1/status shows the result",
-}
-
-
-def document(phases: Sequence[str]) -> dict[str, Any]:
-    """`phases` are all that a cluster may be in."""
-    text = (pkgutil.get_data(__package__, "openapi.yaml") or b"").decode()
-    told: dict[str, Any] = load(text, "openapi.yaml")
-    told["components"]["schemas"]["Status"]["properties"]["phase"]["enum"] = list(phases)
-    for operation in OPERATIONS:
-        told["paths"].update(_paths(operation))
-    return told
-
-
-def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
-    path, parameters = f"/v1/operations/{operation.name}", operation.parameters()
-    yield (
-        path,
-        {
-            "post": {
-                "summary": operation.summary,
-                "operationId": operation.name,
-                "security": [{"token": []}],
-                "requestBody": {
-                    "required": bool(parameters["required"]),
-                    "content": {"application/json": {"schema": parameters}},
-                },
-                "responses": {
-                    "202": {
-                        "description": "The operation has started: /v1/status shows the progress",
-                        "content": {"application/json": {"schema": _ACCEPTED}},
-                    },
-                    **{status: _problem(said) for status, said in PROBLEMS.items()},
-                },
-            }
-        },
-    )
-    if operation.dry_run is None:
-        return
-    asked = [
-        {
-            "name": name,
-            "in": "query",
-            "description": schema["description"],
-            "required": name in parameters["required"],
-            "schema": {k: v for k, v in schema.items() if k != "description"},
-        }
-        for name, schema in parameters["properties"].items()
-    ]
-    yield (
-        f"{path}/dry-run",
-        {
-            "get": {
-                "summary": f"Dry run: {operation.summary}",
-                "operationId": f"{operation.name}-dry-run",
-                "parameters": asked,
-                "responses": {
-                    "200": {
-                        "description": "Nothing is changed by this request",
-                        "content": {
-                            "application/json": {"schema": {"$ref": "#/components/schemas/DryRun"}}
-                        },
-                    },
-                    "400": _problem(PROBLEMS["400"]),
-                },
-            }
-        },
-    )
-
-
-_ACCEPTED = {
-    "type": "object",
-    "properties": {"text": {"type": "string", "description": "What is being done"}},
-    "required": ["text"],
-}
-
-
-def _problem(description: str) -> dict[str, Any]:
-    schema = {"$ref": "#/components/schemas/Problem"}
-    return {"description": description, "content": {"application/problem+json": {"schema": schema}}}
 
 
 # Carries what the operator asks for into the core, and the core's answer back to who waits.

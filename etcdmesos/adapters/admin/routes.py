@@ -22,10 +22,11 @@ from starlette.routing import Mount, Route
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
+from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, moment_in
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
-from etcdmesos.adapters.admin.v1 import MemberLogs, v1_app
+from etcdmesos.adapters.admin.v1 import v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.server import Json, Page, Text

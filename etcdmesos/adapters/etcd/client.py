@@ -1,4 +1,4 @@
-"""What python-etcd3 is used for: a client for a whole cluster, and proof that a quorum commits.
+"""Builds python-etcd3 clients, for a whole cluster or for one member.
 
 python-etcd3 knows one host; gRPC knows several addresses of one service, tries them in turn, and
 goes on with the next when one is gone.  Both take long to import: whoever needs this imports it
@@ -8,7 +8,6 @@ when it is first used.
 from __future__ import annotations
 
 import queue
-import re
 import socket
 import sys
 import time
@@ -282,64 +281,3 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
         members=tuple(sorted(members, key=lambda member: member.id)),
         refusal="authentication is enabled",
     )
-
-
-# Proof that a quorum commits.  Every probe has a channel of its own.  That costs 1.3 ms of CPU time
-# more than one that is kept, which has drawbacks: back-off delays the first probe of a member that
-# has just come up, and a connection may have died unnoticed.
-
-NO_LEASE = 0
-"""The one lease id that can't exist: in a grant it means "choose one for me", and etcd's lessor
-refuses to keep it (lease.NoLease).  Every other 64-bit number, negative ones too, can be granted.
-"""
-
-_REFUSED_BY_NETWORK = re.compile(
-    r"connection refused|connection reset|connection timed out|no route to host"
-    r"|network is unreachable|socket closed",
-    re.IGNORECASE,
-)
-
-
-def prove_progress(
-    client_url: str, timeout: float, token: str = "", tls_identity: IdentityProvider | None = None
-) -> None:
-    """Return once a quorum has committed a proposal made through this member.
-
-    The proposal is to revoke NO_LEASE.  That there is no such lease is found out when the committed
-    proposal is applied; key space and revision stay as they are, and space is not needed.
-    `token` is a user's, `timeout` in seconds, `tls_identity` for https://.  Raises GatewayError or
-    BadUsage.
-    """
-    with client_of_one(client_url, timeout, tls_identity) as client:
-        if token:
-            client.metadata = (("token", token),)
-        try:
-            client.revoke_lease(NO_LEASE)
-        except (grpc.RpcError, etcd3.exceptions.Etcd3Exception) as error:
-            # etcd3 translates some errors and loses the details: the cause still has them.
-            cause = error if isinstance(error, grpc.RpcError) else error.__context__
-            _judge(cause.code(), cause.details() or "", timeout)
-
-
-def _judge(code: grpc.StatusCode, details: str, timeout: float) -> None:
-    """Return if the revocation was committed; raise GatewayError if not."""
-    if code is grpc.StatusCode.NOT_FOUND and "lease not found" in details:
-        return
-    # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.
-    if code is grpc.StatusCode.DATA_LOSS and "corrupt cluster" in details:
-        return
-    number = code.value[0]
-    if details.startswith("etcdserver:"):
-        raise GatewayError(Outcome.UNKNOWN, " ".join(details.split()), number)
-    # The deadline travels with the call; where its own clock is ahead, 3.4 answers UNKNOWN and 3.5
-    # resets the stream.
-    too_late = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
-    if code in too_late or details == "context deadline exceeded":
-        raise GatewayError(
-            Outcome.UNKNOWN, f"no quorum confirmed the request within {timeout:g} s", number
-        )
-    if code is grpc.StatusCode.UNAVAILABLE:
-        found = _REFUSED_BY_NETWORK.search(details)
-        reason = found[0].lower() if found else " ".join(details.split())[-200:]
-        raise GatewayError(Outcome.UNKNOWN, reason, number)
-    raise GatewayError(Outcome.NOT_ETCD, f"{code.name}: {' '.join(details.split())[:200]}", number)

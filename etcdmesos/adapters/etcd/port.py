@@ -256,7 +256,7 @@ class _Pool:
 
 def _progress_probe() -> Callable[[str, float, str, IdentityProvider | None], None]:
     # Not at the top: with gRPC this is a third of the scheduler's imports, and needed last.
-    from etcdmesos.adapters.etcd.client import prove_progress
+    from etcdmesos.adapters.etcd.progress import prove_progress
 
     return prove_progress
 

@@ -1,1 +1,1 @@
-"""HTTP: the client for all adapters, and the server that hosts what others ask of us."""
+"""The HTTP client and server, their socket and address helpers, and transfers with executors."""

@@ -17,8 +17,8 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, TakesNoUser
 from etcdmesos.adapters.http.client import Limits, request
-from etcdmesos.adapters.mesos.framework import MasterDetector
 from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, MasterAddress, NotSent, calling
+from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, NotThere, Unreadable
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, EtcdMesosError

@@ -1,1 +1,1 @@
-"""Mesos: the scheduler's and the executor's connection, and what a master says of its cluster."""
+"""Connects schedulers and executors to Mesos, and reads a master's state and agents' sandboxes."""

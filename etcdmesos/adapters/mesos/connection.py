@@ -24,8 +24,9 @@ from pymesos import MesosSchedulerDriver
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
-from etcdmesos.adapters.mesos.framework import FrameworkDescription, MasterDetector
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress, NotSent, call
+from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.stream import (
     EventStream,
     NotReady,

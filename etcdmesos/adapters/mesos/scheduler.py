@@ -11,18 +11,16 @@ from __future__ import annotations
 import base64
 import logging
 import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
-from datetime import UTC, datetime
 from typing import Any
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.connection import Limits, Subscription
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
-from etcdmesos.adapters.mesos.framework import FrameworkDescription, MasterDetector
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, NotSent
+from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import (
-    SCHEDULE_PATHS,
     MasterReader,
     StateLimits,
     Unreadable,
@@ -36,8 +34,6 @@ from etcdmesos.cluster.state.commands import (
     DestroyVolumes,
     Kill,
     Launch,
-    ReadMaintenance,
-    ReadMasterState,
     Reconcile,
     Revive,
     SendMessage,
@@ -50,11 +46,8 @@ from etcdmesos.cluster.state.events import (
     CommandDone,
     Disconnected,
     Event,
-    MaintenanceRead,
-    MasterStateRead,
 )
 from etcdmesos.mesos.master_state import CapabilitiesReading
-from etcdmesos.mesos.offers import ScheduleReading
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
 from etcdmesos.statemachine.ports import Post
@@ -358,61 +351,3 @@ def _task_on_agent(task_id: str, agent_id: str) -> dict[str, Any]:
 
 def _acknowledgement(status: TaskStatus) -> dict[str, Any]:
     return {**_task_on_agent(status.task_id, status.agent_id), "uuid": status.uuid}
-
-
-# Reads a Mesos master's `/state` and its maintenance schedule for the scheduler.
-#
-# Nothing here changes anything at the master, so every failure is a CommandFailed.  What the
-# answers mean is `etcdmesos.mesos`'.
-
-
-def wall_clock() -> float:
-    """Unix time at 0 on the clock of the controller's loop."""
-    return datetime.now(UTC).timestamp() - time.monotonic()
-
-
-class MasterStateReader(Port):
-    """A CommandPort for what is only read.
-
-    Each ends in its event or in CommandFailed within three times `limits.seconds` of being
-    submitted (resolving the master's name comes on top).
-    """
-
-    carries_out = (ReadMasterState, ReadMaintenance)
-    harmless = carries_out
-    close_seconds = _CLOSE_SECONDS
-
-    def __init__(
-        self,
-        *,
-        detector: MasterDetector,
-        framework_name: str,
-        post: Post[Event],
-        role: str = "*",
-        credentials: Credentials | None = None,
-        limits: StateLimits | None = None,
-        tls_identity: IdentityProvider | None = None,
-    ) -> None:
-        """`framework_name`: the frameworks of this name are what the state is read for.  `role`:
-        the one that gets offers.  `tls_identity` is for masters with HTTPS."""
-        super().__init__(post, OrderedWorker("mesos-state"))
-        self._framework_name = framework_name
-        self._role = role
-        self._limits = limits or StateLimits()
-        self._reader = MasterReader(
-            detector, credentials=credentials, limits=self._limits, tls_identity=tls_identity
-        )
-
-    def _break_off(self) -> None:
-        self._reader.close()
-
-    def _patience(self, _command: Command, /) -> float:
-        return self._limits.seconds
-
-    def _carry_out(self, command: Command) -> Event:
-        if isinstance(command, ReadMaintenance):
-            machines = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
-            return MaintenanceRead(machines=machines, wall_clock=wall_clock())
-        assert isinstance(command, ReadMasterState)
-        state = self._reader.state(self._framework_name, self._role)
-        return MasterStateRead(state=state, subscription=command.subscription)

@@ -1,4 +1,4 @@
-"""The scheduler's side of restoring: backups found, read back, and lent to the one executor.
+"""Finds, checks and serves the snapshots and revisions that a restore or a reseed needs.
 
-Executors get no way to the target and no credentials: they fetch the snapshot from the scheduler.
+Executors have no access to the target and no credentials: they download from the scheduler.
 """

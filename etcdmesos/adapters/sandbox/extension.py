@@ -11,7 +11,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd_files.overlap import after_overlap
 from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, NotReadable, rewrite
-from etcdmesos.adapters.sandbox.data_copy import relayed
+from etcdmesos.adapters.sandbox.downloads import relayed
 from etcdmesos.adapters.sandbox.files import NotInSandbox, move, need_room
 from etcdmesos.backups.change_stream import decode_stream
 from etcdmesos.backups.changes import BadSegment

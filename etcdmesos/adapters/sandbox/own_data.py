@@ -1,94 +1,27 @@
-"""A member's data: whether a newer etcd can read it, and how a new task takes it over."""
+"""Takes over a member's data from the sandbox of an earlier task, or from a persistent volume.
+
+The data is renamed, which is quick and needs no room.  Where that is impossible, as between two XFS
+project quotas, it is copied.  If the executor is killed midway, the next task still finds the data:
+either in its old place, or where a note says that it went.
+"""
 
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
-import re
 import shutil
 import time
 from collections.abc import Iterator
 from io import BufferedWriter
 from pathlib import Path
 
-from etcdmesos.adapters.etcd_files.protobuf import Message, varint
-from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import copy, move, need_room, size_of, write_whole
+from etcdmesos.adapters.sandbox.lock import hold, in_use, locked
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import OwnData
 from etcdmesos.executor.holding import ASIDE, FOLDER
 from etcdmesos.protocol.member_spec import generation_of
-
-# What the data has of the v2 API, which newer versions of etcd reject.
-
-_NUMBER = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
-_OF_V2 = re.compile(
-    rb"\x08\x02(?:\x10N)?\x1aN"  # an entry: type, CRC, length
-    rb"\x08\x00\x10N\x18(N)\x22N"  # a request: type, term, index, length
-    rb"(?:\x08N)?\x12".replace(b"N", _NUMBER)
-)
-"""The head of a record whose request is one of v2: after its id comes field 2, its method, which no
-request of v3 has."""
-_REFUSED_BY_3_6 = re.compile(
-    _OF_V2.pattern
-    + rb"(?!\x03PUT\x1a[\x00-\x7f]/0/(?:version|members/[0-9a-f]{1,16}/attributes)\x22)"
-)
-"""The same, except for a PUT of the cluster's version or of a member's attributes."""
-_V2_KEY_IN_SNAPSHOT = re.compile(rb'"Path":"/[12]/')
-"""A raft snapshot contains the v2 store as JSON.  Keys are below /1, users and roles below /2."""
-
-
-def old_entry(data_directory: Path) -> int:
-    """The index of a request of v2 that comes after the log's last snapshot; 0 when none does.
-
-    etcd 3.7 goes on from that snapshot, and ends at such a request.  Up to 3.5 etcd wrote them, for
-    members' names and the cluster's version.  It may run meanwhile.  Raises UnreadableLog.
-    """
-    return _since_snapshot(data_directory, _OF_V2)
-
-
-def refused_entry(data_directory: Path) -> int:
-    """Like `old_entry`, for the requests at which etcd 3.6 panics.  `GET /health` may write one."""
-    return _since_snapshot(data_directory, _REFUSED_BY_3_6)
-
-
-def has_v2_keys(data_directory: Path) -> bool:
-    """Whether etcd 3.6 would reject the data: the last raft snapshot has v2 keys, or the log after
-    it reads or writes any.  etcd may run meanwhile.  Raises UnreadableLog."""
-    # The log comes first: a snapshot that is taken meanwhile has what the log had.
-    if refused_entry(data_directory):
-        return True
-    newest = max((data_directory / "member" / "snap").glob("*.snap"), default=None)
-    if newest is None:
-        return False
-    with wal.opened(newest) as snapshot:
-        return _V2_KEY_IN_SNAPSHOT.search(snapshot) is not None
-
-
-def _since_snapshot(data_directory: Path, pattern: re.Pattern[bytes]) -> int:
-    """The index of the last matching entry after the log's last snapshot; 0 if there is none."""
-    snapshot = found = 0
-    for file in reversed(wal.files_of(data_directory)):
-        with wal.opened(file) as log:
-            for kind, at in wal.frames(log):
-                if kind == wal.SNAPSHOT:
-                    snapshot = max(snapshot, Message(wal.record_at(log, at).data).number(1))
-                elif kind == wal.ENTRY and (request := pattern.match(log, at)):
-                    found = max(found, varint(request[1], 0)[0])
-            first = int(file.stem.partition("-")[2], 16)  # the index of the first entry in it
-        if first <= snapshot:
-            break  # what is in older ones comes before it
-    return found if found > snapshot else 0
-
-
-# A member's data, taken over from the sandbox of an earlier task into ours.
-#
-# By a rename, which is quick and needs no room; by a copy where that is impossible, as between two
-# project quotas of XFS.  Whenever we are ended in between, the next task finds the data: where it
-# lies, or where a note says that it went.
-
 
 MOVED_FILE = "MOVED"
 """In a sandbox whose data went to another one: one line with the path of that one.  A scheduler may
@@ -304,45 +237,3 @@ def _hold(volume: Path) -> BufferedWriter:
             if time.monotonic() > deadline:
                 raise EtcdMesosError(f"another executor is still using {volume}") from None
         time.sleep(_LOOK_EVERY)
-
-
-# Who runs in a sandbox: an executor holds a lock there for as long as it lives.  Executors of
-# before hold none; those are found by their working folder.
-
-LOCK_FILE = "executor.lock"
-
-
-def hold(sandbox: Path) -> BufferedWriter:
-    """Lock the sandbox until the file that is returned is closed, or we end.  Raises OSError."""
-    file = open(sandbox / LOCK_FILE, "wb")  # noqa: SIM115 (it is the caller's)
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        file.close()
-        raise
-    return file
-
-
-def locked(path: Path) -> bool:
-    """Whether somebody has a lock on the file.  Raises OSError."""
-    with open(path, "rb") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-    return False
-
-
-def in_use(sandbox: Path) -> bool:
-    """Whether an executor, or what it started, runs there.  Raises OSError."""
-    try:
-        return locked(sandbox / LOCK_FILE)
-    except FileNotFoundError:
-        return any(_works_in(entry, sandbox) for entry in Path("/proc").glob("[0-9]*"))
-
-
-def _works_in(process: Path, folder: Path) -> bool:
-    try:
-        return os.path.samefile(process / "cwd", folder)
-    except OSError:
-        return False  # it has ended, or is another account's

@@ -28,12 +28,10 @@ from etcdmesos.adapters.sandbox.committed_copy import bytes_to_run
 from etcdmesos.adapters.sandbox.data_copy import (
     STATUS_WITHIN,
     Saved,
-    download,
-    fetch_ahead,
-    obtain,
     save_snapshot,
     snapshot_of_copy,
 )
+from etcdmesos.adapters.sandbox.downloads import download, fetch_ahead, obtain
 from etcdmesos.adapters.sandbox.files import (
     SPARE_BYTES,
     NotInSandbox,
@@ -44,8 +42,8 @@ from etcdmesos.adapters.sandbox.files import (
     sha256_of,
     size_of,
 )
-from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry, refused_entry
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members, read_revision
+from etcdmesos.adapters.sandbox.v2_data import has_v2_keys, old_entry, refused_entry
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MARGIN, NEW_LOG, to_run

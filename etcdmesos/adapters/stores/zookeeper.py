@@ -45,13 +45,13 @@ from kazoo.security import ACL, Permissions
 
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
-    Lookout,
     NotConnected,
     ZooKeeperSession,
     forbidden,
     words,
     znode_path,
 )
+from etcdmesos.adapters.zookeeper.lookout import Lookout
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.events import (
     Event,

@@ -1,1 +1,1 @@
-"""ZooKeeper: one session a process, and the election of the scheduler that acts."""
+"""Shared ZooKeeper sessions, watching znodes, and the election of the active scheduler."""

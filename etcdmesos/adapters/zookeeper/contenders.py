@@ -8,8 +8,9 @@ from operator import methodcaller
 
 from kazoo.exceptions import KazooException, NoNodeError
 
-from etcdmesos.adapters.zookeeper.client import AnswerLost, Lookout, NotConnected, ZooKeeperSession
+from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession
 from etcdmesos.adapters.zookeeper.election import FOLDER
+from etcdmesos.adapters.zookeeper.lookout import Lookout
 from etcdmesos.cluster.election import queue_of
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event, SchedulersSeen

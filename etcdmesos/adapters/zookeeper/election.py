@@ -17,13 +17,8 @@ from typing import Any
 
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError, NotEmptyError
 
-from etcdmesos.adapters.zookeeper.client import (
-    AnswerLost,
-    Lookout,
-    NotConnected,
-    ZooKeeperSession,
-    words,
-)
+from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession, words
+from etcdmesos.adapters.zookeeper.lookout import Lookout
 from etcdmesos.cluster import election as rules
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event

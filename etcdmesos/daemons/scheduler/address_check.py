@@ -7,7 +7,7 @@ from collections.abc import Callable
 from ipaddress import ip_address
 
 from etcdmesos.adapters.http.own_address import address_towards
-from etcdmesos.adapters.mesos.framework import MasterDetector, ZooKeeperMaster
+from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.errors import EtcdMesosError
 

@@ -6,14 +6,16 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 
-from etcdmesos.adapters.admin.event_log import EventKeeper, EventLog, step_log
+from etcdmesos.adapters.admin.event_keeper import EventKeeper
+from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import Measuring
+from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
-from etcdmesos.adapters.admin.v1 import MemberLogs
+from etcdmesos.adapters.admin.step_log import step_log
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.adapters.mesos.master_reading import Sandboxes
+from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.model import Model

@@ -5,13 +5,11 @@ from __future__ import annotations
 import socket
 
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
-from etcdmesos.adapters.mesos.framework import (
-    FrameworkDescription,
-    MasterDetector,
-    ZooKeeperMaster,
-)
-from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
-from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
+from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
+from etcdmesos.adapters.mesos.sandbox_reading import LastWordsReader, Sandboxes
+from etcdmesos.adapters.mesos.scheduler import MesosScheduler
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.constraints import is_region_aware
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.config.scheduler import failover_timeout

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from attrs import evolve
 
-from etcdmesos.adapters.mesos.master_reading import Sandboxes
-from etcdmesos.adapters.mesos.scheduler import wall_clock
+from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
+from etcdmesos.adapters.mesos.state_reader import wall_clock
 from etcdmesos.adapters.stores.endings import StoreWithEndings
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.contender import Contender

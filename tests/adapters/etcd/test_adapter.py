@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.adapters.etcd.client import NO_LEASE
 from etcdmesos.adapters.etcd.port import EtcdAdapter
+from etcdmesos.adapters.etcd.progress import NO_LEASE
 from etcdmesos.cluster.state.commands import (
     ListMembers,
     MoveLeader,

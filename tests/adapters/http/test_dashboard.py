@@ -10,9 +10,9 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app, page
-from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import report

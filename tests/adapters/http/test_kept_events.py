@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.admin.event_log import MOST, PIECE, EventKeeper, EventLog, KeptEvents
+from etcdmesos.adapters.admin.event_keeper import MOST, PIECE, EventKeeper, KeptEvents
+from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import StoreUnavailable

@@ -6,7 +6,8 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from etcdmesos.adapters.admin import v1
+from etcdmesos.adapters.admin import watch
+from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.cluster.status import v1 as v1_bodies
 from tests.admin_stand import HOLDER, TOKEN, scheduler
@@ -62,7 +63,7 @@ def test_what_happens_is_told_as_it_happens(leader):
 
 def test_who_comes_is_shown_what_was_just_ordered(monkeypatch):
     """Not what somebody else was shown before that."""
-    monkeypatch.setattr(v1, "TICK", 30.0)
+    monkeypatch.setattr(watch, "TICK", 30.0)
 
     def phase():
         with followed(running, "?only=status") as answer:
@@ -95,7 +96,7 @@ def test_who_comes_back_hears_what_was_missed(leader):
 
 def test_silence_does_not_last(leader, monkeypatch):
     """Otherwise nobody could tell it from a broken connection."""
-    monkeypatch.setattr(v1, "HEARTBEAT", 0.5)
+    monkeypatch.setattr(watch, "HEARTBEAT", 0.5)
     with followed(leader, "?only=status") as answer:
         assert any("" in message for message in messages(answer))
 
@@ -103,7 +104,7 @@ def test_silence_does_not_last(leader, monkeypatch):
 def test_so_many_may_follow_and_no_more(leader):
     """The next one is told so, and finds room when another one has left."""
     with ExitStack() as crowd:
-        for _ in range(v1.MOST_FOLLOWERS):
+        for _ in range(MOST_FOLLOWERS):
             assert crowd.enter_context(followed(leader)).status == 200
         status, body = leader.asked("GET", "/v1/watch")
         assert (status, json.loads(body)["status"]) == (503, 503)

@@ -15,7 +15,7 @@ from etcdmesos.adapters.locator.cluster_finder import (
     admin_address,
     ask_scheduler,
 )
-from etcdmesos.adapters.mesos.framework import FixedMaster
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.choice import Advice, NotFound
 from tests.adapters.locator.servers import (

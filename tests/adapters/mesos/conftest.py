@@ -11,8 +11,9 @@ from typing import TypeVar
 import pytest
 
 from etcdmesos.adapters.mesos.connection import Limits
-from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import Credentials
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Event, Subscribed

@@ -11,8 +11,8 @@ from typing import TypeVar
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.mesos.framework import FixedMaster
-from etcdmesos.adapters.mesos.scheduler import MasterStateReader
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.commands import Launch, ReadMaintenance, ReadMasterState, Subscribe
 from etcdmesos.cluster.state.events import (
     Event,

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import MasterAddress
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.errors import BadUsage
 
 

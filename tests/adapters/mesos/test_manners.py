@@ -15,9 +15,10 @@ import pytest
 
 from etcdmesos.adapters.mesos.connection import Limits, Subscription
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
-from etcdmesos.adapters.mesos.framework import FixedMaster
 from etcdmesos.adapters.mesos.http import Credentials
-from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
+from etcdmesos.adapters.mesos.scheduler import MesosScheduler
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.commands import ReadMasterState, Revive, Subscribe
 from etcdmesos.cluster.state.events import (
     CommandDone,

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.mesos.framework import FixedMaster
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import StateLimits
-from etcdmesos.adapters.mesos.scheduler import MasterStateReader
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead
 from tests.adapters.mesos.conftest import Posted

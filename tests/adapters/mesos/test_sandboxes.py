@@ -13,9 +13,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from etcdmesos.adapters.certificates.identity import of_files
-from etcdmesos.adapters.mesos.framework import FixedMaster
 from etcdmesos.adapters.mesos.http import Credentials
-from etcdmesos.adapters.mesos.master_reading import PIECE_BYTES, Piece, Sandboxes, Unreadable
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
+from etcdmesos.adapters.mesos.master_reading import Unreadable
+from etcdmesos.adapters.mesos.sandbox_reading import PIECE_BYTES, Piece, Sandboxes
 from etcdmesos.mesos.master_state import last_words
 from tests.tls_front import tls_front
 

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.mesos.connection import Limits
-from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import Credentials
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import Revive, Subscribe

@@ -18,7 +18,7 @@ from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
-from etcdmesos.adapters.sandbox.data_copy import download
+from etcdmesos.adapters.sandbox.downloads import download
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot

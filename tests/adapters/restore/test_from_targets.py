@@ -15,7 +15,7 @@ from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.restore.checking import checked
-from etcdmesos.adapters.sandbox.data_copy import download
+from etcdmesos.adapters.sandbox.downloads import download
 from etcdmesos.adapters.sandbox.files import NotInSandbox
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import Source

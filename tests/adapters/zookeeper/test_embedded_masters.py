@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 from kazoo.client import KazooClient
 
-from etcdmesos.adapters.mesos.framework import FrameworkDescription, ZooKeeperMaster
+from etcdmesos.adapters.mesos.framework import FrameworkDescription
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.commands import Subscribe

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdmesos.adapters.mesos.framework import ZooKeeperMaster, address_in
+from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster, address_in
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import BadUsage
 from tests import real_zookeeper

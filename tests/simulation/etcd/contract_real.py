@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from etcdmesos.adapters.etcd.client import prove_progress
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
+from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.members import MemberHealth
 from tests.real_etcd import EtcdProcess, binary, enable_users, etcdctl
 from tests.simulation.etcd.contract import ELECTION, HEARTBEAT, PATIENCE, TOKEN

@@ -1,0 +1,97 @@
+"""Builds the OpenAPI document of /v1 from openapi.yaml, with one or two paths per operation."""
+
+from __future__ import annotations
+
+import pkgutil
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from etcdmesos.adapters.admin.operations import OPERATIONS, Operation
+from etcdmesos.statemachine.strict_yaml import load
+
+PROBLEMS = {
+    "400": "The request is not valid",
+    "401": "The token is missing or wrong",
+    "403": "This scheduler has no token, so it rejects all commands",
+    "409": "Refused: `detail` says why",
+    "413": "The request is too long",
+    "504": "No answer yet: /v1/status shows the result",
+}
+
+
+def document(phases: Sequence[str]) -> dict[str, Any]:
+    """`phases` are all that a cluster may be in."""
+    text = (pkgutil.get_data(__package__, "openapi.yaml") or b"").decode()
+    told: dict[str, Any] = load(text, "openapi.yaml")
+    told["components"]["schemas"]["Status"]["properties"]["phase"]["enum"] = list(phases)
+    for operation in OPERATIONS:
+        told["paths"].update(_paths(operation))
+    return told
+
+
+def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
+    path, parameters = f"/v1/operations/{operation.name}", operation.parameters()
+    yield (
+        path,
+        {
+            "post": {
+                "summary": operation.summary,
+                "operationId": operation.name,
+                "security": [{"token": []}],
+                "requestBody": {
+                    "required": bool(parameters["required"]),
+                    "content": {"application/json": {"schema": parameters}},
+                },
+                "responses": {
+                    "202": {
+                        "description": "The operation has started: /v1/status shows the progress",
+                        "content": {"application/json": {"schema": _ACCEPTED}},
+                    },
+                    **{status: _problem(said) for status, said in PROBLEMS.items()},
+                },
+            }
+        },
+    )
+    if operation.dry_run is None:
+        return
+    asked = [
+        {
+            "name": name,
+            "in": "query",
+            "description": schema["description"],
+            "required": name in parameters["required"],
+            "schema": {k: v for k, v in schema.items() if k != "description"},
+        }
+        for name, schema in parameters["properties"].items()
+    ]
+    yield (
+        f"{path}/dry-run",
+        {
+            "get": {
+                "summary": f"Dry run: {operation.summary}",
+                "operationId": f"{operation.name}-dry-run",
+                "parameters": asked,
+                "responses": {
+                    "200": {
+                        "description": "Nothing is changed by this request",
+                        "content": {
+                            "application/json": {"schema": {"$ref": "#/components/schemas/DryRun"}}
+                        },
+                    },
+                    "400": _problem(PROBLEMS["400"]),
+                },
+            }
+        },
+    )
+
+
+_ACCEPTED = {
+    "type": "object",
+    "properties": {"text": {"type": "string", "description": "What is being done"}},
+    "required": ["text"],
+}
+
+
+def _problem(description: str) -> dict[str, Any]:
+    schema = {"$ref": "#/components/schemas/Problem"}
+    return {"description": description, "content": {"application/problem+json": {"schema": schema}}}

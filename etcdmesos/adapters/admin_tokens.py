@@ -1,0 +1,113 @@
+"""Reads and creates the tokens that the admin interface requires before it changes anything.
+
+The operator creates them, because all schedulers of a cluster share them.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+from collections.abc import ItemsView, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+
+from etcdmesos.adapters.secret_file import COMMENT, SecretFile, read_secret
+from etcdmesos.errors import BadUsage
+
+SHORTEST = 16
+"""Characters; a shorter token can be guessed."""
+
+
+def read_token(flag: str, path: str) -> str:
+    """The token in the file `path`.  Raises BadUsage, naming `flag`; its text holds no token."""
+    advice = "it must contain a token from the schedulers' -admin-token-file"
+    return checked_token(read_secret(flag, path, advice), f"-{flag}={path}")
+
+
+def read_tokens(flag: str, path: str) -> dict[str, str]:
+    """The tokens in the file `path` by operator name: lines of `name:token`, or one
+    token without a name, which is "" then.  Raises BadUsage, as `read_token` does."""
+    advice = f"create it with (umask 077; openssl rand -hex 32 >{path})"
+    lines = [line.strip() for line in read_secret(flag, path, advice).split("\n") if line.strip()]
+    tokens = dict[str, str]()
+    for line in lines:
+        name, _, token = line.partition(":")
+        named = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
+        if _COMMENTED_NAME.fullmatch(name) and len(token) >= SHORTEST:
+            raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
+        if len(lines) == 1 and not named:
+            return {"": checked_token(line, f"-{flag}={path}")}
+        if not named or name in tokens:
+            raise BadUsage(
+                f"-{flag}={path}: each line must be name:token, with a unique name and a token of "
+                f"at least {SHORTEST} characters"
+            )
+        tokens[name] = checked_token(token, f"-{flag}={path}, {name}")
+    return tokens
+
+
+class TokenFile(SecretFile[dict[str, str]], Mapping[str, str]):
+    """The tokens that are in the file now, so that a removed token is refused at once."""
+
+    def __init__(self, flag: str, path: str) -> None:
+        """Raises BadUsage as `read_tokens` does."""
+        super().__init__(flag, path, partial(read_tokens, flag, path))
+
+    def _fallback(self, last_valid: dict[str, str]) -> dict[str, str]:
+        """The tokens whose lines are still there: a mistake in one line locks no other operator
+        out, and does not keep a removed token valid."""
+        try:
+            text = self._reread(partial(read_secret, self._flag, str(self._path)))
+        except BadUsage:
+            return {}
+        lines = {line.strip() for line in text.split("\n")}
+        return {
+            name: token
+            for name, token in last_valid.items()
+            if (f"{name}:{token}" if name else token) in lines
+        }
+
+    def items(self) -> ItemsView[str, str]:
+        """From one reading of the file."""
+        return self.current().items()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.current())
+
+    def __getitem__(self, name: str) -> str:
+        return self.current()[name]
+
+    def __len__(self) -> int:
+        return len(self.current())
+
+
+_NAME = re.compile(r"[A-Za-z0-9._@-]{1,64}")
+
+
+_COMMENTED_NAME = re.compile(rf"{COMMENT}+\s*{_NAME.pattern}")
+
+
+def checked_token(text: str, origin: str) -> str:
+    """`text`, if it can be a token.  Raises BadUsage, naming `origin`."""
+    token = text.strip()
+    if "\n" in token:
+        raise BadUsage(f"{origin}: contains several lines: use a file with only your own token")
+    visible = token.isascii() and token.isprintable() and " " not in token
+    if not visible or len(token) < SHORTEST:
+        raise BadUsage(
+            f"{origin}: must contain a token of at least {SHORTEST} ASCII characters without spaces"
+        )
+    return token
+
+
+def new_token() -> str:
+    """Return a random token."""
+    return secrets.token_urlsafe(32)
+
+
+def make_token(path: Path) -> None:
+    """Write a new token to the file `path`, which only its owner may read."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    with os.fdopen(descriptor, "w") as file:
+        file.write(new_token() + "\n")

@@ -1,0 +1,74 @@
+"""Reads a Mesos master's `/state` and its maintenance schedule for the scheduler.
+
+These reads change nothing at the master, so every failure is a CommandFailed.  `etcdmesos.mesos`
+interprets the answers.
+"""
+
+from __future__ import annotations
+
+import time
+from datetime import UTC, datetime
+
+from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.mesos.http import Credentials
+from etcdmesos.adapters.mesos.master_detection import MasterDetector
+from etcdmesos.adapters.mesos.master_reading import SCHEDULE_PATHS, MasterReader, StateLimits
+from etcdmesos.cluster.state.commands import Command, ReadMaintenance, ReadMasterState
+from etcdmesos.cluster.state.events import Event, MaintenanceRead, MasterStateRead
+from etcdmesos.mesos.offers import ScheduleReading
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+_CLOSE_SECONDS = 2.0
+
+
+def wall_clock() -> float:
+    """Unix time at 0 on the clock of the controller's loop."""
+    return datetime.now(UTC).timestamp() - time.monotonic()
+
+
+class MasterStateReader(Port):
+    """A CommandPort for what is only read.
+
+    Each ends in its event or in CommandFailed within three times `limits.seconds` of being
+    submitted (resolving the master's name comes on top).
+    """
+
+    carries_out = (ReadMasterState, ReadMaintenance)
+    harmless = carries_out
+    close_seconds = _CLOSE_SECONDS
+
+    def __init__(
+        self,
+        *,
+        detector: MasterDetector,
+        framework_name: str,
+        post: Post[Event],
+        role: str = "*",
+        credentials: Credentials | None = None,
+        limits: StateLimits | None = None,
+        tls_identity: IdentityProvider | None = None,
+    ) -> None:
+        """`framework_name`: the frameworks of this name are what the state is read for.  `role`:
+        the one that gets offers.  `tls_identity` is for masters with HTTPS."""
+        super().__init__(post, OrderedWorker("mesos-state"))
+        self._framework_name = framework_name
+        self._role = role
+        self._limits = limits or StateLimits()
+        self._reader = MasterReader(
+            detector, credentials=credentials, limits=self._limits, tls_identity=tls_identity
+        )
+
+    def _break_off(self) -> None:
+        self._reader.close()
+
+    def _patience(self, _command: Command, /) -> float:
+        return self._limits.seconds
+
+    def _carry_out(self, command: Command) -> Event:
+        if isinstance(command, ReadMaintenance):
+            machines = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
+            return MaintenanceRead(machines=machines, wall_clock=wall_clock())
+        assert isinstance(command, ReadMasterState)
+        state = self._reader.state(self._framework_name, self._role)
+        return MasterStateRead(state=state, subscription=command.subscription)

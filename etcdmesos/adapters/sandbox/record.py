@@ -1,0 +1,91 @@
+"""Stores the executor's record in a small file in its sandbox.  Only one process ever writes it."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from etcdmesos.errors import RecordUnreadable, StoreUnavailable
+from etcdmesos.executor.model import ExecutorRecord
+from etcdmesos.statemachine.plain_values import plain, structured
+
+FILE = "executor.json"
+
+
+HELD_FILE = "HELD"
+"""There while the member is held: one line for whoever looks into the sandbox."""
+
+
+_SECTOR = 512
+
+
+class SandboxRecord:
+    """A RecordStore of the executor's record.  Nobody else writes it, so nothing ever conflicts."""
+
+    def __init__(self, sandbox: Path) -> None:
+        self._file = sandbox / FILE
+
+    def load(self) -> ExecutorRecord | None:
+        """The record, None if there never was one.  Raises StoreUnavailable, RecordUnreadable."""
+        try:
+            data = self._file.read_bytes()
+        except FileNotFoundError:
+            return None
+        except OSError as error:
+            raise StoreUnavailable(f"{FILE}: {error.strerror}") from error
+        try:
+            # One of an older version has fewer fields, and the rest have their defaults.
+            record: ExecutorRecord = structured(ExecutorRecord, json.loads(data))
+        except (ValueError, TypeError) as error:
+            raise RecordUnreadable(f"{FILE} is damaged: {error!r}") from error
+        return record
+
+    def save(self, record: ExecutorRecord, /) -> None:
+        """Replace the file as a whole; durable when it returns.  Raises StoreUnavailable."""
+        held = self._file.with_name(HELD_FILE)
+        try:
+            if record.held is not None:
+                with suppress(OSError):  # only a note; the record is what counts
+                    _write(held, f"{record.held}\n".encode())
+            _write(self._file, json.dumps(plain(record)).encode())
+            if record.held is None:
+                held.unlink(missing_ok=True)
+            folder = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                os.fsync(folder)
+            finally:
+                os.close(folder)
+        except OSError as error:
+            raise StoreUnavailable(f"{FILE} cannot be written: {error.strerror}") from error
+
+    def close(self) -> None:
+        """Nothing is held open."""
+
+
+def _write(path: Path, data: bytes) -> None:
+    """Replace a small file as a whole; the folder is the caller's to make durable.
+
+    On a full disk the file is overwritten in place, which needs no new block.  That is atomic as
+    well, because a disk writes a sector completely or not at all.
+    """
+    new = path.with_name(path.name + ".new")
+    try:
+        _write_durably(new, "wb", data)
+        new.replace(path)
+    except OSError as error:
+        with suppress(OSError):
+            new.unlink()
+        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+        if not full or len(data) > _SECTOR or not path.exists():
+            raise
+        _write_durably(path, "r+b", data.ljust(path.stat().st_size))
+
+
+def _write_durably(path: Path, mode: str, data: bytes) -> None:
+    with open(path, mode) as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
