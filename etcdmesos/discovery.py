@@ -50,9 +50,10 @@ __all__ = [
 
 log = logging.getLogger(__name__)
 
-_LOOK_AGAIN = 0.5
-"""Seconds between lookups while the cluster is not found.  Master queries have their own delay."""
-_ARGUMENTS = {
+_RETRY_SECONDS = 0.5
+"""The delay between lookups while the cluster is not found.  Master queries have their own
+delay."""
+_ARGUMENT_BY_FLAG = {
     CREDENTIAL_FLAGS: "credentials=discovery.Credentials(principal=…, secret=…)",
     "-admin-urls": "admin_urls",
     "-master=": "master=",
@@ -106,22 +107,25 @@ class Discovery:
             admin_urls=tuple(filter(None, map(str.strip, urls))),
         )
         self._closed = threading.Event()
-        name = members_name(wanted.framework_name)
-        mesos = _tls_identity(mesos_ca_file, mesos_cert_file, mesos_key_file)
-        zookeeper = (zk_ca_file, zk_cert_file, zk_key_file)
-        tls = ZooKeeperTls(*zookeeper) if _tls_identity(*zookeeper) else None
-        tls_identity = _tls_identity(ca_file, cert_file, key_file, name)
+        server_name = members_name(wanted.framework_name)
+        mesos_identity = _tls_identity(mesos_ca_file, mesos_cert_file, mesos_key_file)
+        zookeeper_files = (zk_ca_file, zk_cert_file, zk_key_file)
+        zookeeper_tls = ZooKeeperTls(*zookeeper_files) if _tls_identity(*zookeeper_files) else None
+        tls_identity = _tls_identity(ca_file, cert_file, key_file, server_name)
         # This comes last, because a later error would leak its ZooKeeper session.
         self._finder = ClusterFinder(
             wanted,
-            self._detector(master, secure=mesos is not None, tls=tls),
+            self._master_detector(master, secure=mesos_identity is not None, tls=zookeeper_tls),
             credentials=credentials,
             tls_identity=tls_identity,
-            mesos_tls_identity=mesos,
-            list_for_user=_list_for_user,
+            mesos_tls_identity=mesos_identity,
+            list_for_user=_list_members_over_grpc,
         )
 
-    def _detector(self, master: str, *, secure: bool, tls: ZooKeeperTls | None) -> MasterDetector:
+    def _master_detector(
+        self, master: str, *, secure: bool, tls: ZooKeeperTls | None
+    ) -> MasterDetector:
+        """Return a detector for the leading master.  A zk:// URL opens a ZooKeeper session."""
         if not master.startswith("zk://"):
             return FixedMaster(master, secure=secure)
         url = ZooKeeperUrl.parse(master)
@@ -131,13 +135,14 @@ class Discovery:
         return self._zookeeper
 
     def _find(self) -> Cluster:
+        """Look up the cluster once.  Raises NotFound, naming arguments instead of proxy flags."""
         try:
             return self._finder.find()
         except NotFound as error:
-            why = str(error)
-            for flag, argument in _ARGUMENTS.items():
-                why = why.replace(flag, argument)
-            error.args = (why,)
+            message = str(error)
+            for flag, argument in _ARGUMENT_BY_FLAG.items():
+                message = message.replace(flag, argument)
+            error.args = (message,)
             raise
 
     def cluster(self, wait_seconds: float = 30.0) -> Cluster:
@@ -151,8 +156,8 @@ class Discovery:
             try:
                 return self._find()
             except NotFound:
-                left = deadline - time.monotonic()
-                if left <= 0 or self._closed.wait(min(left, _LOOK_AGAIN)):
+                remaining = deadline - time.monotonic()
+                if remaining <= 0 or self._closed.wait(min(remaining, _RETRY_SECONDS)):
                     raise
 
     def changes(self, every_seconds: float = 2.0) -> Iterator[Cluster]:
@@ -160,20 +165,20 @@ class Discovery:
 
         Polls at intervals of `every_seconds`.  Failed lookups are logged at INFO level.
         """
-        said: Cluster | None = None
-        missing = set[str]()
+        last_yielded: Cluster | None = None
+        logged_errors = set[str]()
         while not self._closed.is_set():
             try:
-                found = self._find()
+                cluster = self._find()
             except NotFound as error:
-                if str(error) not in missing:
-                    missing.add(str(error))
+                if str(error) not in logged_errors:
+                    logged_errors.add(str(error))
                     log.info("the cluster cannot be found: %s", error)
             else:
-                missing.clear()
-                if found != said:
-                    said = found
-                    yield found
+                logged_errors.clear()
+                if cluster != last_yielded:
+                    last_yielded = cluster
+                    yield cluster
             self._closed.wait(every_seconds)
 
     def close(self) -> None:
@@ -235,8 +240,9 @@ def connect(
     return client_of(cluster.client_urls, timeout_seconds, user, password, tls_identity)
 
 
-def _list_for_user(url: str, seconds: float, tls_identity: IdentityProvider) -> MemberList:
-    from etcdmesos.adapters.etcd.client import list_members  # as in `connect`
+def _list_members_over_grpc(url: str, seconds: float, tls_identity: IdentityProvider) -> MemberList:
+    """Read the member list with the gRPC client, as the user that the certificate names."""
+    from etcdmesos.adapters.etcd.client import list_members  # gRPC is slow to import
 
     return list_members(url, seconds, tls_identity)
 
@@ -244,7 +250,7 @@ def _list_for_user(url: str, seconds: float, tls_identity: IdentityProvider) -> 
 def _tls_identity(
     authority: str, certificate: str, key: str, server_name: str = ""
 ) -> IdentityProvider | None:
-    """The TLS identity in these files, or None if no file is set.  Raises BadUsage."""
+    """Return the TLS identity in these files, or None if no file is set.  Raises BadUsage."""
     if not authority:
         if certificate or key:
             raise BadUsage(f"{certificate or key}: the CA certificate is also required")
@@ -253,7 +259,7 @@ def _tls_identity(
 
 
 def __getattr__(name: str) -> Any:
-    """`discovery.etcd3` is python-etcd3, for its exceptions and types.
+    """Provide python-etcd3 as `discovery.etcd3`, for its exceptions and types.
 
     An `import etcd3` before the first `connect` would fail where protobuf is newer than 3.20.
     """

@@ -8,7 +8,7 @@ class EtcdMesosError(Exception):
 
     @property
     def certain(self) -> bool:
-        """Whether it is certain that nothing was changed.  False if a response was lost."""
+        """Return whether it is certain that nothing was changed; False if a response was lost."""
         return True
 
 

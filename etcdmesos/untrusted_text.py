@@ -1,50 +1,51 @@
-"""What others say: members, Mesos, agents, and people in files.  Decoded and cut where it comes in,
-escaped where it is printed."""
+"""Makes text from members, Mesos, agents and users' files safe to store and to print.
+
+Such text is decoded and truncated where it is received, and escaped where it is printed.
+"""
 
 from __future__ import annotations
 
 import codecs
 
-_MARKS = (
-    # UTF-32's begins as UTF-16's does.
+_BYTE_ORDER_MARKS = (
+    # UTF-32 comes first, because its little-endian mark begins with that of UTF-16.
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
     (codecs.BOM_UTF8, "utf-8-sig"),
 )
-"""Byte-order marks, as editors and shells on Windows write them, and what they stand for."""
-MOST_CHARACTERS = 2000
-"""More than any message that somebody reads."""
+"""The marks that editors and shells on Windows write, each with its encoding."""
+MAX_MESSAGE_CHARACTERS = 2000
+"""No message that is meant for people is longer than this."""
 
 
-def decoded(saved: bytes) -> str:
-    """The text of a file, whatever editor saved it, with "\\n" between its lines.
+def decoded(content: bytes) -> str:
+    """Decode a text file according to its byte-order mark, and normalise its line endings.
 
-    Raises ValueError.
+    The default encoding is UTF-8.  Raises ValueError.
     """
-    encoding = next((name for mark, name in _MARKS if saved.startswith(mark)), "utf-8")
-    text = saved.decode(encoding)
+    encoding = next((name for mark, name in _BYTE_ORDER_MARKS if content.startswith(mark)), "utf-8")
+    text = content.decode(encoding)
     if "\0" in text:
         raise ValueError("UTF-16 without a byte order mark")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def cut(text: str, most: int = MOST_CHARACTERS) -> str:
-    """`text`, or its beginning if it is longer than `most` characters."""
-    return text if len(text) <= most else text[: most - 1] + "…"
+def cut(text: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
+    """Return `text`, truncated with an ellipsis if it is longer than `limit` characters."""
+    return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
 def cut_name(name: str) -> str:
-    """A name or a version, as far as one is."""
+    """Truncate a name or a version to a length that no real one exceeds."""
     return cut(name, 256)
 
 
 def printable(text: str) -> str:
-    """`text` as one line that a terminal shows and does not obey.
+    """Return `text` as one line that is safe to print on a terminal.
 
-    Escaped are line breaks, escape sequences, what turns the direction of writing, and bytes that
-    are no text.
+    Line breaks, escape sequences, bidirectional controls and invalid bytes are escaped.
     """
     if text.isprintable():
         return text

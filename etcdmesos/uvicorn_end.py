@@ -1,4 +1,4 @@
-"""How a uvicorn server lets go of its clients.  uvicorn's own way may leave some waiting."""
+"""Disconnects a uvicorn server's clients, some of which its own shutdown may leave waiting."""
 
 from __future__ import annotations
 
@@ -8,23 +8,24 @@ import uvicorn
 
 
 async def stop_accepting(server: uvicorn.Server) -> None:
-    """Take no further connection from the sockets, and let those just taken become known.
+    """Stop accepting connections, and wait until uvicorn knows those that were just accepted.
 
-    asyncio makes a protocol of an accepted connection a turn of the loop later, and fails if its
-    server was closed in between: nobody then knows the connection, and its peer waits for ever.
+    asyncio creates the protocol for an accepted connection one iteration of the loop later, and
+    fails if the server was closed in between.  The connection is then never closed, and its client
+    waits forever.
     """
     loop = asyncio.get_running_loop()
-    for one in server.servers:
-        for listening in one.sockets:
-            loop.remove_reader(listening.fileno())
-    await asyncio.sleep(0)  # its transport is made
-    await asyncio.sleep(0)  # and is told to its protocol
+    for asyncio_server in server.servers:
+        for listening_socket in asyncio_server.sockets:
+            loop.remove_reader(listening_socket.fileno())
+    await asyncio.sleep(0)  # asyncio creates the transport
+    await asyncio.sleep(0)  # asyncio passes the transport to the protocol
 
 
 def cut_connections(server: uvicorn.Server) -> None:
-    """To the application it looks as if its clients went away."""
+    """Abort all connections.  To the application, it looks as if its clients had disconnected."""
     for connection in list(server.server_state.connections):
-        # uvicorn has no word for this; its protocols keep their transport here.
+        # uvicorn has no API for this, but its protocols keep their transport in this attribute.
         transport = connection.transport
         if isinstance(transport, asyncio.WriteTransport):
             transport.abort()

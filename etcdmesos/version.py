@@ -1,6 +1,6 @@
-"""Which version this is, for those who ask: -version, /stats, /metrics, manifests of backups.
+"""The version of etcd-mesos, as shown by -version, /stats, /metrics and backup manifests.
 
-Written here because an executable of bin/ holds modules and no distribution that could be asked; a
+It is written here because the executables in bin/ contain only modules, and no package metadata.  A
 test compares it with pyproject.toml.
 """
 

@@ -1,1 +1,1 @@
-"""What certificates say, and how long they last.  Pure: they are signed by an adapter."""
+"""The contents and lifetimes of certificates, and PEM parsing.  An adapter does the signing."""

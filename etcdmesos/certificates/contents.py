@@ -1,7 +1,7 @@
-"""What stands in a certificate beside the public key.  Who gets one is decided here, by name.
+"""Defines the names and lifetime of each kind of certificate, and parses PEM files.
 
-None of ours has a common name unless that is asked for: etcd takes it for one of its users, and
-its JSON gateway and grpc-proxy refuse who shows one.
+Our certificates have no common name unless one is requested.  etcd treats a common name as the name
+of one of its users, and its JSON gateway and grpc-proxy reject clients that present one.
 """
 
 from __future__ import annotations
@@ -19,41 +19,43 @@ from etcdmesos.untrusted_text import decoded
 
 DAY = 24 * 3600.0
 CLOCKS_APART = 2 * 3600.0
-"""A certificate is good from so long before it was signed, for machines whose clocks are late."""
+"""A certificate is backdated by this many seconds, for machines whose clocks are behind."""
 CA_LIFETIME = 3650 * DAY
 CLIENT_LIFETIME = 365 * DAY
 LIFETIME = 30 * DAY
-"""Of members' certificates."""
+"""The lifetime of a member's certificate, in seconds."""
 RENEWED_AFTER = 1 / 3
-"""Of the time that one is good."""
+"""A certificate is renewed after this share of its lifetime."""
 LAST = 1 / 10
-"""Of that time; who renews a certificate by hand is reminded in it."""
+"""In this last share of its lifetime, a warning is given for a certificate that is renewed by
+hand."""
 RENEWED_EVERY = 30.0
-"""Seconds between two, at least: when the authority is about to expire, others are no better."""
+"""The minimum number of seconds between renewals.  When the CA is about to expire, a new
+certificate lasts no longer than the old one."""
 NO_EXPIRY = 253402300799.0
-"""The end of the year 9999, by which X.509 means that a certificate does not expire."""
+"""The end of the year 9999, which in X.509 means that a certificate does not expire."""
 LONGEST_NAME = 64
-"""Characters; the most that X.509 allows."""
+"""The maximum number of characters that X.509 allows in a name."""
 
 
 @frozen(kw_only=True)
 class Contents:
-    """Moments are Unix times."""
+    """What a certificate contains besides the public key.  `since` and `until` are Unix times."""
 
     since: float
     until: float
     owner: str = ""
-    """For people who look at it, as the organizational unit."""
+    """The organizational unit, which is only informational."""
     user: str = ""
-    """The common name: whom etcd takes the owner for."""
+    """The common name, which etcd treats as the name of a user."""
     addresses: tuple[str, ...] = ()
-    """Where its owner may serve."""
+    """The IP addresses at which the owner may serve."""
     names: tuple[str, ...] = field(default=())
-    """The same, as host names."""
+    """The host names at which the owner may serve."""
 
 
 def of_application(name: str, now: float, lifetime: float, *, as_user: bool = False) -> Contents:
-    """The contents of a client-only certificate.  Raises BadUsage for an invalid name."""
+    """Return the contents of a client-only certificate.  Raises BadUsage for an invalid name."""
     if not name.isprintable() or not 0 < len(name.strip()) <= LONGEST_NAME or "/" in name:
         raise BadUsage(
             f"'{name:.80}' is not a valid certificate name: use 1 to {LONGEST_NAME} letters"
@@ -67,15 +69,17 @@ def of_application(name: str, now: float, lifetime: float, *, as_user: bool = Fa
 
 
 def serving(contents: Contents, places: Iterable[str]) -> Contents:
-    """`contents` for an owner who also serves at `places`, addresses or host names."""
-    addresses, names = _sorted(places)
+    """Return `contents` extended to a server at `places`, which are IP addresses or host names."""
+    addresses, names = _split_hosts(places)
     return evolve(contents, addresses=addresses, names=names)
 
 
 def members_name(framework: str) -> str:
-    """What the certificates of all members of a cluster are for, and no others: by it peers, and
-    clients that know the cluster, tell them.  Nobody can look it up."""
-    # What may be in a framework's name is not always allowed in that of a host.
+    """Return the host name that is in the certificate of every member of a cluster.
+
+    Peers and clients recognise the cluster's members by this name.  It does not exist in DNS.
+    """
+    # Use a hash, because a framework's name may have characters that a host name may not.
     return f"{hashlib.sha256(framework.encode()).hexdigest()[:32]}.members.etcd-mesos"
 
 
@@ -88,25 +92,29 @@ def of_member(
     lifetime: float,
     domain: str = "",
 ) -> Contents:
-    """For one member, which serves at `places`, addresses or host names, and nowhere else.
+    """Return the contents of a member's certificate.
 
-    `domain` is where DNS lists the members of its cluster: clients that found it there expect that
-    name, or one below it.
+    `places` are the IP addresses and host names at which the member serves.  `domain` is the DNS
+    name that lists the cluster's members.  Clients that find the cluster there expect that name, or
+    a name below it.
     """
-    addresses, names = _sorted(places)
-    listed = (domain, f"*.{domain}") if domain else ()
+    addresses, names = _split_hosts(places)
+    domain_names = (domain, f"*.{domain}") if domain else ()
     return Contents(
         since=now - CLOCKS_APART,
         until=now + lifetime,
         owner=f"{member} of {framework}"[:LONGEST_NAME],
         addresses=addresses,
-        names=(members_name(framework), *names, *listed),
+        names=(members_name(framework), *names, *domain_names),
     )
 
 
 def of_scheduler(*, places: Iterable[str], now: float, lifetime: float) -> Contents:
-    """For the admin interface, which is served at `places`; it makes nobody a member."""
-    addresses, names = _sorted(places)
+    """Return the contents of the certificate for the admin interface, served at `places`.
+
+    It lacks `members_name`, so its owner cannot act as a member.
+    """
+    addresses, names = _split_hosts(places)
     return Contents(
         since=now - CLOCKS_APART,
         until=now + lifetime,
@@ -116,101 +124,111 @@ def of_scheduler(*, places: Iterable[str], now: float, lifetime: float) -> Conte
     )
 
 
-def _sorted(places: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The addresses, and the host names."""
+def _split_hosts(hosts: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Split `hosts` into IP addresses and host names.  Drop duplicates and unusable names."""
     addresses, names = [], []
-    for place in dict.fromkeys(places):
+    for host in dict.fromkeys(hosts):
         try:
-            addresses.append(str(ipaddress.ip_address(place)))
+            addresses.append(str(ipaddress.ip_address(host)))
         except ValueError:
-            if place and place.isascii() and place.isprintable():
-                names.append(place)
+            if host and host.isascii() and host.isprintable():
+                names.append(host)
     return tuple(addresses), tuple(names)
 
 
-# Certificates and keys in PEM, out of files as people and their tools save them.
-#
-# A file may hold a key beside the certificates, notes above them, CR LF or a byte-order mark.
-# Only what was asked for comes out, written anew: what leaves a machine holds nothing else, and
-# OpenSSL and etcd, which would each stumble over something of that, read it alike.
+# PEM files.  A user's file may have a key next to the certificates, notes above them, CR LF or a
+# byte-order mark.  OpenSSL and etcd each fail on some of these.  So only the requested blocks are
+# extracted, and they are encoded again.  This also ensures that nothing else in the file leaves the
+# machine.
 
 
-_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
-_AT_LINE_START = re.compile(rb"^-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
-_CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE")
-_KEY = "PRIVATE KEY"
+_PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
+_BEGIN_AT_LINE_START = re.compile(rb"^-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
+_CERTIFICATE_LABELS = ("CERTIFICATE", "X509 CERTIFICATE")
+_KEY_LABEL_SUFFIX = "PRIVATE KEY"
 _ASN1_SEQUENCE = b"\x30"
-"""With it begins every certificate, key and archive that is not in PEM."""
+"""Every certificate, key and archive that is not in PEM begins with this byte."""
 
 
-def certificates(saved: bytes, origin: str) -> bytes:
-    """All certificates of a file, and nothing else.  Raises BadUsage, beginning with `origin`."""
-    found = [body for label, body in _blocks(saved) if label in _CERTIFICATES]
-    if not found:
-        raise BadUsage(f"{origin}: holds no PEM certificate{_instead(saved)}")
+def certificates(content: bytes, origin: str) -> bytes:
+    """Return only the certificates in a file's content, as clean PEM.
+
+    Raises BadUsage with a message that begins with `origin`, the file's description.
+    """
+    encoded = [body for label, body in _pem_blocks(content) if label in _CERTIFICATE_LABELS]
+    if not encoded:
+        raise BadUsage(f"{origin}: holds no PEM certificate{_describe_content(content)}")
     try:
-        bodies = [base64.b64decode("".join(body.split()), validate=True) for body in found]
+        bodies = [base64.b64decode("".join(body.split()), validate=True) for body in encoded]
     except ValueError:
         raise BadUsage(f"{origin}: a certificate in it is damaged") from None
-    return b"".join(_written("CERTIFICATE", body) for body in bodies)
+    return b"".join(_encode_pem("CERTIFICATE", body) for body in bodies)
 
 
 def split(bundle: bytes) -> list[bytes]:
-    """Return each certificate of a result of `certificates`."""
-    return [_written(label, base64.b64decode(body)) for label, body in _blocks(bundle)]
+    """Split a PEM bundle, as `certificates` returns it, into single certificates."""
+    return [_encode_pem(label, base64.b64decode(body)) for label, body in _pem_blocks(bundle)]
 
 
 def fingerprint(certificate: bytes) -> str:
     """Return the beginning of the SHA-256 fingerprint of one PEM certificate."""
-    [(_, body)] = _blocks(certificate)
+    [(_, body)] = _pem_blocks(certificate)
     return hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
 
 
-def private_key(saved: bytes, origin: str) -> bytes:
-    """The private key of a file, and nothing else.
+def private_key(content: bytes, origin: str) -> bytes:
+    """Return only the first private key in a file's content, as clean PEM.
 
-    Raises BadUsage, beginning with `origin`, which shows nothing of it.
+    Raises BadUsage with a message that begins with `origin`, and reveals nothing of the key.
     """
-    keys = ((label, body) for label, body in _blocks(saved) if label.endswith(_KEY))
+    keys = (
+        (label, body) for label, body in _pem_blocks(content) if label.endswith(_KEY_LABEL_SUFFIX)
+    )
     label, body = next(keys, ("", ""))
     if not label:
-        raise BadUsage(f"{origin}: holds no PEM private key{_instead(saved)}")
+        raise BadUsage(f"{origin}: holds no PEM private key{_describe_content(content)}")
     if "ENCRYPTED" in label or "ENCRYPTED" in body:
         raise BadUsage(f"{origin}: is encrypted: decrypt it first (openssl pkey -in … -out …)")
     try:
-        return _written(label, base64.b64decode("".join(body.split()), validate=True))
+        return _encode_pem(label, base64.b64decode("".join(body.split()), validate=True))
     except ValueError:
         raise BadUsage(f"{origin}: the private key in it is damaged") from None
 
 
-def is_plain(saved: bytes, *, authorities: bool = False) -> bool:
-    """Whether etcd finds the same in this file when it reads that itself: it knows a block by the
-    beginning of a line, and takes nothing but certificates for `authorities`."""
-    labels = [label for label, _ in _blocks(saved)]
-    plainly = [label.decode() for label in _AT_LINE_START.findall(saved)]
-    return labels == plainly and not (authorities and set(labels) - {_CERTIFICATES[0]})
+def is_plain(content: bytes, *, authorities: bool = False) -> bool:
+    """Return whether etcd, reading this PEM file itself, would find the same blocks as we do.
+
+    etcd recognises a block only at the start of a line.  In a CA file (`authorities`), it accepts
+    only certificates.
+    """
+    labels = [label for label, _ in _pem_blocks(content)]
+    labels_etcd_finds = [label.decode() for label in _BEGIN_AT_LINE_START.findall(content)]
+    return labels == labels_etcd_finds and not (
+        authorities and set(labels) - {_CERTIFICATE_LABELS[0]}
+    )
 
 
-def _blocks(saved: bytes) -> list[tuple[str, str]]:
-    """What each is, and what stands in it."""
+def _pem_blocks(content: bytes) -> list[tuple[str, str]]:
+    """Return the label and the base64 body of each PEM block in `content`."""
     try:
-        text = decoded(saved)
+        text = decoded(content)
     except ValueError:
-        # Notes of any code page may stand around what is ASCII itself.
-        text = saved.decode("latin-1")
-    return _BLOCK.findall(text)
+        # The blocks are ASCII, but the notes around them may be in any encoding.
+        text = content.decode("latin-1")
+    return _PEM_BLOCK.findall(text)
 
 
-def _instead(saved: bytes) -> str:
-    """Describe what the file contains instead, for an error message."""
-    if labels := ", ".join(dict.fromkeys(label for label, _ in _blocks(saved))):
+def _describe_content(content: bytes) -> str:
+    """Describe what a file contains instead of the expected PEM block, for an error message."""
+    if labels := ", ".join(dict.fromkeys(label for label, _ in _pem_blocks(content))):
         return f" (found: {labels.lower()})"
-    if saved.startswith(_ASN1_SEQUENCE):
+    if content.startswith(_ASN1_SEQUENCE):
         return ", only binary data (DER or PKCS #12): convert it with openssl"
     return ""
 
 
-def _written(label: str, body: bytes) -> bytes:
+def _encode_pem(label: str, body: bytes) -> bytes:
+    """Return `body` as a PEM block with this label."""
     text = base64.b64encode(body).decode()
     lines = [text[start : start + 64] for start in range(0, len(text), 64)]
     return "\n".join((f"-----BEGIN {label}-----", *lines, f"-----END {label}-----", "")).encode()

@@ -1,4 +1,4 @@
-"""When the certificates that a running member uses expire."""
+"""Describes when the certificates that a running member uses expire."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from attrs import frozen
 
 @frozen(kw_only=True)
 class Expiry:
-    """All times are Unix times.
+    """The expiry times of a member's certificates, as Unix times.
 
     etcd reads its own certificate for each connection, and the CA certificates only at its start.
     """
@@ -23,5 +23,5 @@ class Expiry:
 
     @property
     def usable_until(self) -> float:
-        """After this time, new TLS connections to the member fail."""
+        """Return the time after which new TLS connections to the member fail."""
         return min(self.own_until, self.trusted_until)

@@ -1,5 +1,5 @@
-"""etcd's words, as values: what a member says of itself, and whom a quorum lists.
+"""Data types and rules for etcd: members, errors, versions, hashes, and its files on disk.
 
-Pure, and of all sides: the controller, executors and whoever looks for a cluster.  How etcd is
-asked is in `etcdmesos.adapters`.
+The scheduler, the executors and cluster discovery all use these modules.  They do no I/O; the etcd
+clients are in `etcdmesos.adapters`.
 """

@@ -30,11 +30,11 @@ IS_BRANCH, IS_LEAF, IS_META = 1, 2, 4
 IS_BUCKET = 1
 """The flag of a leaf's element whose value is a bucket."""
 DEEPEST = 64
-"""More levels than a sound tree can have."""
+"""No valid tree has this many levels."""
 META_PAGES = 2
 META_BYTES = PAGE.size + META.size
 _NO_FREE_LIST = 2**64 - 1
-"""bbolt then takes every page that it cannot reach as free."""
+"""With this value as the free list's page, bbolt treats every unreachable page as free."""
 _PAGE_SIZES = frozenset(2**n for n in range(10, 17))
 
 
@@ -43,12 +43,12 @@ class NotReadable(EtcdMesosError):
 
 
 def damaged(what: str) -> NotReadable:
-    """The error for a file with this fault."""
+    """Return the error for a damaged file.  `what` describes the damage."""
     return NotReadable(f"the file is damaged: {what}")
 
 
 class Meta(NamedTuple):
-    """A committed transaction."""
+    """The content of a meta page, which describes a committed transaction."""
 
     transaction: int
     page_size: int
@@ -58,7 +58,7 @@ class Meta(NamedTuple):
 
 
 def read_meta(page: bytes) -> Meta:
-    """Raises NotReadable."""
+    """Parse and validate a meta page.  Raises NotReadable."""
     fields = page[PAGE.size : META_BYTES].ljust(META.size, b"\0")
     magic, version, page_size, _, root, _, _, pages, transaction, checksum = META.unpack(fields)
     if magic != MAGIC:
@@ -71,7 +71,7 @@ def read_meta(page: bytes) -> Meta:
 
 
 def meta_page(meta: Meta) -> bytes:
-    """The page of this transaction; even ones are on page 0, and odd ones on page 1."""
+    """Encode `meta` as a page.  Even transactions go on page 0, and odd ones on page 1."""
     transaction, page_size, root, pages = meta
     fields = (MAGIC, VERSION, page_size, 0, root, 0, _NO_FREE_LIST, pages, transaction)
     body = META.pack(*fields, _checksum(META.pack(*fields, 0)))
@@ -79,7 +79,7 @@ def meta_page(meta: Meta) -> bytes:
 
 
 def _checksum(fields: bytes) -> int:
-    """FNV-1a of all fields before the checksum."""
+    """Return the FNV-1a hash of a meta page's fields, without the last 8 bytes (the checksum)."""
     checksum = 0xCBF29CE484222325
     for byte in fields[:-8]:
         checksum = (checksum ^ byte) * 0x100000001B3 % 2**64
@@ -87,36 +87,43 @@ def _checksum(fields: bytes) -> int:
 
 
 def children(branch: bytes) -> list[int]:
-    """The page numbers in a branch.  Raises NotReadable."""
-    return [child for _, _, child in BRANCH.iter_unpack(_table(branch))]
+    """Return the page numbers of a branch page's children.  Raises NotReadable."""
+    return [child for _, _, child in BRANCH.iter_unpack(_element_table(branch))]
 
 
 def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """Each name and value in a leaf, and the value's offset.  Raises NotReadable."""
-    at = PAGE.size
-    for _, offset, name_size, value_size in LEAF.iter_unpack(_table(leaf)):
-        value_at = at + offset + name_size
-        if value_at + value_size > len(leaf) or not name_size:
+    """Yield (name, value, offset of the value) for each entry of a leaf.  Raises NotReadable."""
+    element_offset = PAGE.size
+    for _, name_distance, name_size, value_size in LEAF.iter_unpack(_element_table(leaf)):
+        value_offset = element_offset + name_distance + name_size
+        if value_offset + value_size > len(leaf) or not name_size:
             raise damaged("an entry does not fit its page")
-        yield leaf[at + offset : value_at], leaf[value_at : value_at + value_size], value_at
-        at += LEAF.size
+        yield (
+            leaf[element_offset + name_distance : value_offset],
+            leaf[value_offset : value_offset + value_size],
+            value_offset,
+        )
+        element_offset += LEAF.size
 
 
 def span(leaf: bytes) -> tuple[bytes, bytes]:
-    """The first and the last name in a leaf that is not empty.  Raises NotReadable."""
-    last_at = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
-    if last_at + LEAF.size > len(leaf):
+    """Return the first and the last name in a leaf that is not empty.  Raises NotReadable."""
+    last_element_offset = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
+    if last_element_offset + LEAF.size > len(leaf):
         raise damaged("a page has too many entries")
     _, first, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
-    _, last, last_size, value_size = LEAF.unpack_from(leaf, last_at)
-    first, last = first + PAGE.size, last + last_at
+    _, last, last_size, value_size = LEAF.unpack_from(leaf, last_element_offset)
+    first, last = first + PAGE.size, last + last_element_offset
     if last + last_size + value_size > len(leaf) or first > last or not (first_size and last_size):
         raise damaged("an entry does not fit its page")
     return leaf[first : first + first_size], leaf[last : last + last_size]
 
 
-def _table(page: bytes) -> bytes:
-    """The elements of a branch or leaf, which have the same size."""
+def _element_table(page: bytes) -> bytes:
+    """Return the table of elements of a branch or leaf page.  Raises NotReadable.
+
+    The elements of both kinds of page have the same size.
+    """
     end = PAGE.size + PAGE.unpack_from(page)[2] * LEAF.size
     if end > len(page):
         raise damaged("a page has too many entries")
@@ -124,21 +131,21 @@ def _table(page: bytes) -> bytes:
 
 
 def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
-    """What follows the header in a leaf.  `parts` are names and values in turn."""
+    """Encode a leaf page without its header.  `parts` alternates between names and values."""
     sizes, table_size = list(map(len, parts)), len(parts) // 2 * LEAF.size
-    starts = list(accumulate(sizes, initial=table_size))[:-1:2]
-    # By columns, as a loop over the elements takes twice as long.
+    name_offsets = list(accumulate(sizes, initial=table_size))[:-1:2]
+    # Fill the table of LEAF elements by column, because a loop over them takes twice as long.
     table = [flags] * (2 * len(parts))
-    table[1::4] = map(sub, starts, range(0, table_size, LEAF.size))
+    table[1::4] = map(sub, name_offsets, range(0, table_size, LEAF.size))
     table[2::4], table[3::4] = sizes[::2], sizes[1::2]
     return struct.pack(f"<{len(table)}I", *table) + b"".join(parts)
 
 
-def branch_body(below: Sequence[tuple[bytes, int]]) -> bytes:
-    """What follows the header in a branch, given each child's first name and page number."""
+def branch_body(entries: Sequence[tuple[bytes, int]]) -> bytes:
+    """Encode a branch page without its header, from each child's first name and page number."""
     table = []
-    offset = len(below) * BRANCH.size
-    for name, child in below:
+    offset = len(entries) * BRANCH.size
+    for name, child in entries:
         table.append(BRANCH.pack(offset, len(name), child))
         offset += len(name) - BRANCH.size
-    return b"".join(table + [name for name, _ in below])
+    return b"".join(table + [name for name, _ in entries])

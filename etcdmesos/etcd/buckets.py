@@ -1,4 +1,4 @@
-"""What etcd stores in the buckets of its database."""
+"""The names of the buckets in etcd's database, and the formats of their entries."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import struct
 from etcdmesos.etcd.bbolt import damaged
 
 KEYS = b"key"
-"""An entry for each change of a key.  Its name is the revision, and its value a KeyValue."""
+"""This bucket has an entry for each change of a key.  The entry's name is the revision, and its
+value is a KeyValue."""
 LEASES = b"lease"
 ALARMS = b"alarm"
 MEMBERS = b"members"
@@ -22,26 +23,26 @@ SCHEDULED_COMPACTION, FINISHED_COMPACTION = b"scheduledCompactRev", b"finishedCo
 AUTH_ENABLED, AUTH_REVISION = b"authEnabled", b"authRevision"
 
 NAME = struct.Struct(">QcQ")
-"""Revision, SEPARATOR, position within the revision."""
+"""The name of an entry in KEYS: revision, SEPARATOR, position within the revision."""
 SEPARATOR = b"_"
 DELETED = b"t"
-"""Follows the name of a delete."""
+"""This byte is appended to the name of an entry that deletes a key."""
 NUMBER = struct.Struct(">Q")
-"""A lease's name, and the auth revision."""
+"""The format of a lease's name, and of the auth revision."""
 
 
 def first_name(revision: int) -> bytes:
-    """No entry of this revision has a lower name, and all of earlier revisions do."""
+    """Return the lowest possible name of an entry of `revision` in the KEYS bucket."""
     return NAME.pack(revision, SEPARATOR, 0)
 
 
 def revision_in(name: bytes) -> int:
-    """Raises NotReadable."""
+    """Return the revision in the name of an entry of the KEYS bucket.  Raises NotReadable."""
     if name[8:9] != SEPARATOR or len(name) < NAME.size or name[0] > 0x7F:
         raise damaged("a revision is invalid")
     return int.from_bytes(name[:8], "big")
 
 
 def is_delete(name: bytes) -> bool:
-    """Whether the entry with this name is a delete."""
+    """Return whether the entry with this name deletes a key, so that it ends with DELETED."""
     return len(name) > NAME.size

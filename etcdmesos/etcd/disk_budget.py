@@ -13,27 +13,28 @@ from attrs import evolve, frozen
 
 MEBIBYTE = 1024 * 1024
 PROGRAMS = 96 * MEBIBYTE
-"""In the sandbox: etcd, etcdutl, and the executor with its Python."""
-LOG_FILE = 64_000_000
-NEW_LOG = 2 * LOG_FILE
+"""The space that etcd, etcdutl, and the executor with its Python take in the sandbox."""
+LOG_FILE_BYTES = 64_000_000
+NEW_LOG = 2 * LOG_FILE_BYTES
 """etcd allocates the current file of its log and the next one in advance."""
 LOG_FILES = 5
 """How many files etcd keeps by default, even if a raft snapshot has replaced them."""
 RECENT_SHARE = 1 / 8
-"""Of the disk, for the entries since the last raft snapshot."""
-_KEPT_SHARE = 3 / 8
+"""The share of the disk for the log entries since the last raft snapshot."""
+_MAX_KEPT_LOG_SHARE = 3 / 8
 """etcd keeps fewer than LOG_FILES if they would take more of the disk than this."""
 MARGIN = 16 * MEBIBYTE
-"""What the executor leaves free when it writes a copy."""
-_SPARE = 48 * MEBIBYTE
-"""For log messages, and for files that exceed their nominal size."""
-_COPIES = 3
-"""The member's database, its newest snapshot, and what the present step of a reseed writes: a copy
-that applies the log's tail, an extended snapshot, a backup, or the seed.  Older snapshots go."""
+"""The executor leaves this much space free when it writes a copy."""
+_SPARE_BYTES = 48 * MEBIBYTE
+"""This space is for log messages, and for files that exceed their nominal size."""
+_DATABASE_COPIES = 3
+"""A reseed needs space for the member's database, its newest snapshot, and the file that the
+current step writes: a copy that applies the log's tail, an extended snapshot, a backup, or the
+seed.  Older snapshots are deleted."""
 
 
 def to_run(database: int) -> int:
-    """What a copy or a seed needs to run on a database of this size."""
+    """Return the disk space that etcd needs to start on a database of `database` bytes."""
     return database + NEW_LOG
 
 
@@ -44,44 +45,53 @@ class DiskBudget:
     size: int
     is_volume: bool = False
     max_wals: int = 0
-    """etcd's option of that name, if the operator has set it."""
+    """The value of etcd's --max-wals option, or 0 if the operator has not set it."""
 
     @classmethod
     def of(cls, sandbox: float, volume: float, options: Iterable[str] = ()) -> Self:
-        """For a sandbox and a volume (0 for none) of so many MiB, and these options of etcd."""
-        values = dict(option.lstrip("-").partition("=")[::2] for option in options)
-        files = values.get("max-wals", "")
+        """Return the budget of the volume, or of the sandbox if `volume` is 0.
+
+        Both sizes are in MiB.  `options` are etcd's command-line options.
+        """
+        option_values = dict(option.lstrip("-").partition("=")[::2] for option in options)
+        max_wals = option_values.get("max-wals", "")
         return cls(
             size=int((volume or sandbox) * MEBIBYTE),
             is_volume=bool(volume),
-            max_wals=int(files) if files.isdecimal() else 0,
+            max_wals=int(max_wals) if max_wals.isdecimal() else 0,
         )
 
     @property
     def flag(self) -> str:
-        """The scheduler's flag that sets the size."""
+        """Return the scheduler's flag that sets the size of this disk."""
         return "-volume-size" if self.is_volume else "-sandbox-disk-limit"
 
     @property
     def log_files(self) -> int:
-        """How many files of its log etcd keeps, beside the one that it allocates in advance."""
-        return self.max_wals or max(1, min(LOG_FILES, int(self._kept_log) // LOG_FILE - 1))
+        """Return how many log files etcd keeps, besides the one that it allocates in advance."""
+        return self.max_wals or max(
+            1, min(LOG_FILES, int(self._kept_log_bytes) // LOG_FILE_BYTES - 1)
+        )
 
     @property
-    def _kept_log(self) -> float:
+    def _kept_log_bytes(self) -> float:
+        """Return the space for the log files that etcd keeps, and the one allocated in advance."""
         if self.max_wals:
-            return (self.max_wals + 1) * LOG_FILE
-        return min((LOG_FILES + 1) * LOG_FILE, self.size * _KEPT_SHARE)
+            return (self.max_wals + 1) * LOG_FILE_BYTES
+        return min((LOG_FILES + 1) * LOG_FILE_BYTES, self.size * _MAX_KEPT_LOG_SHARE)
 
     @property
     def largest_database(self) -> int:
-        """The largest that can be reseeded once the log is full; negative if none can."""
-        log = max(self._kept_log, self.size * RECENT_SHARE + NEW_LOG)
-        used = (0 if self.is_volume else PROGRAMS) + log + NEW_LOG + MARGIN + _SPARE
-        return int(self.size - used) // _COPIES // MEBIBYTE * MEBIBYTE
+        """Return the size of the largest database that can be reseeded when the log is full.
+
+        The result is negative if the disk is too small for any database.
+        """
+        log_bytes = max(self._kept_log_bytes, self.size * RECENT_SHARE + NEW_LOG)
+        overhead = (0 if self.is_volume else PROGRAMS) + log_bytes + NEW_LOG + MARGIN + _SPARE_BYTES
+        return int(self.size - overhead) // _DATABASE_COPIES // MEBIBYTE * MEBIBYTE
 
     def enlarged_for(self, database: int) -> str:
-        """The flag with a size at which that database can be reseeded."""
+        """Return `FLAG=SIZE` for a disk on which a database of `database` bytes can be reseeded."""
         disk = self
         while (missing := database - disk.largest_database) > 0:
             disk = evolve(disk, size=(disk.size + missing) // MEBIBYTE * MEBIBYTE + MEBIBYTE)

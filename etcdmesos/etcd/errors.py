@@ -1,6 +1,6 @@
-"""etcd's errors: how it refuses for want of a user or a certificate, and why it ended.
+"""Classifies etcd's error messages, and finds in etcd's log why it exited.
 
-Such a refusal is the answer of a member that lives.
+An error about a user or a certificate is a response, so it shows that the member is running.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from typing import Any
 
 from etcdmesos.untrusted_text import cut, printable
 
-# Snapshots are refused by "auth: …", everything else by "etcdserver: …".  The words after it are
-# also those of other errors: a firewall's is "permission denied", too.
-_REFUSED = re.compile(
+# The prefix is "auth:" for a snapshot, and "etcdserver:" for all other requests.  It is required,
+# because the rest also occurs in other errors: a firewall causes "permission denied", too.
+_ACCESS_DENIED = re.compile(
     r"\b(?:etcdserver|auth): (?:"
     r"user name is empty"
     r"|permission denied"
@@ -25,90 +25,101 @@ _REFUSED = re.compile(
     r")"
 )
 
-_WITHOUT_LOGIN = re.compile(r"user name is empty|invalid auth token|revision of auth store is old")
+_LOGIN_REQUIRED = re.compile(r"user name is empty|invalid auth token|revision of auth store is old")
 
 NO_USER = "etcdserver: user name is empty"
 """etcd's answer to a client that has not logged in."""
 
 HAS_A_COMMON_NAME = "with authentication, etcd's JSON gateway rejects a certificate's common name"
 
-# As our HTTP client and gRPC say it.
-_DISTRUSTS = re.compile(
+# These are the messages of our HTTP client and of gRPC.
+_CERTIFICATE_REJECTED = re.compile(
     r"certificate is not trusted|TLS: .*(?:certificate|unknown ca)|CERTIFICATE_VERIFY_FAILED"
     f"|{HAS_A_COMMON_NAME}"
 )
 
 
-def refuses(said: str) -> bool:
-    """Whether somebody was there who would not speak to us."""
-    return lacks_access(said) or distrusts(said)
+def refuses(message: str) -> bool:
+    """Return whether the error `message` means that our user or a certificate was rejected."""
+    return lacks_access(message) or distrusts(message)
 
 
-def distrusts(said: str) -> bool:
-    """Whether one side did not accept the other's certificate."""
-    return _DISTRUSTS.search(said) is not None
+def distrusts(message: str) -> bool:
+    """Return whether the error `message` means that one side rejected the other's certificate."""
+    return _CERTIFICATE_REJECTED.search(message) is not None
 
 
-def lacks_access(said: str) -> bool:
-    """Whether etcd refused because of who asked (its users are on), and not because of what."""
-    return _REFUSED.search(said) is not None
+def lacks_access(message: str) -> bool:
+    """Return whether the error `message` means that etcd's authentication denied the request."""
+    return _ACCESS_DENIED.search(message) is not None
 
 
-def wants_login(said: str, token: str) -> bool:
-    """Whether another token may change that refusal, with which etcd met `token`.
+def wants_login(message: str, token: str) -> bool:
+    """Return whether logging in may fix the error `message`, which a request with `token` got.
 
-    Any may where there was none: with TLS etcd knows who asks by the certificate, as nobody.
+    If the request had no token, a login may fix any denial.  With TLS, etcd identifies such a
+    client by its certificate, as a user without permissions.
     """
-    return lacks_access(said) and (not token or _WITHOUT_LOGIN.search(said) is not None)
+    return lacks_access(message) and (not token or _LOGIN_REQUIRED.search(message) is not None)
 
 
-def users_are_off(said: str) -> bool:
-    """Whether etcd gives no token because it has no users."""
-    return "authentication is not enabled" in said
+def users_are_off(message: str) -> bool:
+    """Return whether the error `message` means that a login failed as authentication is off."""
+    return "authentication is not enabled" in message
 
 
-def is_compacted(said: str) -> bool:
-    """Whether etcd refused a revision that is no longer in its history."""
-    return "required revision has been compacted" in said
+def is_compacted(message: str) -> bool:
+    """Return whether the error `message` means that the requested revision was compacted."""
+    return "required revision has been compacted" in message
 
 
 LONGEST = 300
-_ERRORS = ("error", "dpanic", "panic", "fatal")
+"""The maximum number of characters in the result of `last_words`."""
+_ERROR_LEVELS = ("error", "dpanic", "panic", "fatal")
 
 
 def last_words(log: str) -> str:
-    """The last error in `log`, in one printable line; "" when there is none.
+    """Return the last error in etcd's `log` as one printable line, or "" if there is none.
 
-    Of an entry only the message and the error are shown: its other fields may hold anything.
+    Only an entry's message and error are shown, because its other fields may contain anything.
     """
     lines = [line for line in log.splitlines() if line.strip()]
-    entries = [entry for line in lines if (entry := _entry(line)) is not None]
-    plain = list(takewhile(lambda line: _entry(line) is None, reversed(lines)))
-    if plain and not (entries and entries[-1].get("level") == "panic"):
-        # What it says of its flags, or a panic of Go's: the usage follows, or the stack.
-        return _one_line(plain[-1])
-    errors = [entry for entry in entries if entry.get("level") in _ERRORS]
-    # Of flags that contradict each other it only warns, and ends.
-    found = errors or [entry for entry in entries if "error" in entry]
-    return _said(found[-1]) if found else ""
+    entries = [entry for line in lines if (entry := _parse_log_entry(line)) is not None]
+    trailing_text = list(takewhile(lambda line: _parse_log_entry(line) is None, reversed(lines)))
+    if trailing_text and not (entries and entries[-1].get("level") == "panic"):
+        # The log ends with plain text: an error about a flag followed by the usage, or a Go panic
+        # followed by the stack.  The list is reversed, so its last item is the first of those
+        # lines.
+        return _one_line(trailing_text[-1])
+    errors = [entry for entry in entries if entry.get("level") in _ERROR_LEVELS]
+    # If flags contradict each other, etcd logs only a warning before it exits.
+    candidates = errors or [entry for entry in entries if "error" in entry]
+    return _entry_message(candidates[-1]) if candidates else ""
 
 
-_BEGINNING = '{"level":"'
-_FIELDS = re.compile(r'"(level|msg|error)":("(?:[^"\\]|\\.)*")')
+_LOG_ENTRY_PREFIX = '{"level":"'
+_LOG_FIELDS = re.compile(r'"(level|msg|error)":("(?:[^"\\]|\\.)*")')
 
 
-def _entry(line: str) -> Mapping[str, Any] | None:
-    """A line of etcd's log, if it is one; of one that a full disk has cut off, what there is."""
+def _parse_log_entry(line: str) -> Mapping[str, Any] | None:
+    """Parse a JSON line of etcd's log, or return None if the line is not a log entry.
+
+    If a full disk has truncated the line, return the fields that are complete.
+    """
     try:
-        if line.startswith(_BEGINNING) and not line.endswith("}"):
-            return {"msg": "", **{name: json.loads(text) for name, text in _FIELDS.findall(line)}}
+        if line.startswith(_LOG_ENTRY_PREFIX) and not line.endswith("}"):
+            return {
+                "msg": "",
+                **{name: json.loads(text) for name, text in _LOG_FIELDS.findall(line)},
+            }
         entry = json.loads(line)
     except (ValueError, RecursionError):
         return None
     return entry if isinstance(entry, dict) and "msg" in entry else None
 
 
-def _said(entry: Mapping[str, Any]) -> str:
+def _entry_message(entry: Mapping[str, Any]) -> str:
+    """Return the message and the error of a log entry as one line."""
     parts = (str(entry.get(part, "")) for part in ("msg", "error"))
     return _one_line(": ".join(part for part in parts if part))
 

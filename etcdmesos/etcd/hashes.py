@@ -21,30 +21,34 @@ class DataHash:
 
     @property
     def scope(self) -> tuple[int, int]:
-        """Two hashes can be compared only if this is equal."""
+        """Return the range of revisions that was hashed.  Only equal scopes can be compared."""
         return self.revision, self.compact_revision
 
 
 @frozen(kw_only=True)
 class Position:
-    """A member's revision and compacted revision at one raft index, the same for all members.
+    """Bounds on a member's revision and compacted revision at a raft index common to all members.
 
-    etcd cannot be asked for those.  But they only grow, so each lies between a reading from before
-    the member applied more than that index, and a reading from after it applied that index.
+    etcd cannot report these values for a given index.  But they only grow, so each lies between two
+    readings: one from before the member applied a later index, and one from after it applied that
+    index.
     """
 
     revision: tuple[int, int]
     compacted: tuple[float, float] = (0, math.inf)
 
     def contradicts(self, other: Position) -> bool:
-        """Whether the two members cannot have had the same revisions at that index."""
+        """Return whether the bounds prove that the members' revisions differed at that index."""
         pairs = ((self.revision, other.revision), (self.compacted, other.compacted))
-        return any(max(ours) < min(theirs) or max(theirs) < min(ours) for ours, theirs in pairs)
+        return any(
+            max(bounds) < min(other_bounds) or max(other_bounds) < min(bounds)
+            for bounds, other_bounds in pairs
+        )
 
 
 @frozen(kw_only=True)
 class Comparison:
-    """What the members' hashes and positions show.  Members are named."""
+    """The result of comparing the members' hashes and positions.  Members are given by name."""
 
     hashes: Mapping[str, DataHash] = {}
     """The hashes that can be compared with each other."""
@@ -58,48 +62,53 @@ class Comparison:
 
     @property
     def agreed(self) -> DataHash | None:
-        """The majority's hash."""
+        """Return the hash of the agreeing majority, or None if there is no such majority."""
         return self.hashes[min(self.agreeing)] if self.agreeing else None
 
     @property
     def disputed(self) -> frozenset[str]:
-        """The members that differ from a majority or, if there is none, from any member."""
+        """Return the members that differ from a majority or, without one, from any member."""
         return self.differing or frozenset().union(*self.conflicts) - self.agreeing
 
     @property
     def split(self) -> bool:
-        """Whether members differ and no majority agrees."""
+        """Return whether members differ, and no majority shows which of them are right."""
         return bool(self.conflicts) and not (self.agreeing or self.differing)
 
     @property
     def conclusive(self) -> bool:
-        """Whether it shows either an agreeing majority or a difference."""
+        """Return whether the comparison found either an agreeing majority or a difference."""
         return bool(self.agreeing or self.conflicts)
 
 
 def compare(
     hashes: Mapping[str, DataHash], majority: int, positions: Mapping[str, Position] = {}
 ) -> Comparison:
-    """Compare the positions, and the largest set of `hashes` with one scope.
+    """Find the members whose data differs, and the majority that agrees.
 
-    Equal hashes are not enough: a member that has lost its last writes has the right hash at its
-    own revision.
+    All positions are compared, but only the hashes with the most common scope.  Equal hashes are
+    not enough: a member that has lost its last writes has the right hash at its own revision.
     """
-    scopes = Counter(sorted(found.scope for found in hashes.values()))
-    scope = max(scopes, key=scopes.__getitem__, default=None)
-    hashes = {name: found for name, found in hashes.items() if found.scope == scope}
-    apart = [
+    scope_counts = Counter(sorted(digest.scope for digest in hashes.values()))
+    scope = max(scope_counts, key=scope_counts.__getitem__, default=None)
+    hashes = {name: digest for name, digest in hashes.items() if digest.scope == scope}
+    position_conflicts = [
         (a, b) for a, b in combinations(positions, 2) if positions[a].contradicts(positions[b])
     ]
-    unequal = [(a, b) for a, b in combinations(hashes, 2) if hashes[a] != hashes[b]]
-    conflicts = frozenset(map(frozenset, (*apart, *unequal)))
+    hash_conflicts = [(a, b) for a, b in combinations(hashes, 2) if hashes[a] != hashes[b]]
+    conflicts = frozenset(map(frozenset, (*position_conflicts, *hash_conflicts)))
 
     def is_majority(names: Set[str]) -> bool:
         return len(names) >= majority and not any(pair <= names for pair in conflicts)
 
-    outvoted = {name for name in positions if sum(name in pair for pair in apart) >= majority}
-    alike = ({n for n in hashes if hashes[n] == found} - outvoted for found in hashes.values())
-    agreeing = frozenset(next(filter(is_majority, alike), ()))
+    # A member is outvoted if its position contradicts those of a majority.
+    outvoted = {
+        name for name in positions if sum(name in pair for pair in position_conflicts) >= majority
+    }
+    equal_hash_groups = (
+        {n for n in hashes if hashes[n] == digest} - outvoted for digest in hashes.values()
+    )
+    agreeing = frozenset(next(filter(is_majority, equal_hash_groups), ()))
     if agreeing:
         differing = {name for pair in conflicts if pair & agreeing for name in pair - agreeing}
     else:

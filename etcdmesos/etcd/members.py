@@ -1,4 +1,4 @@
-"""etcd's members: what each says of itself, whom a quorum lists, and their options for TLS."""
+"""Data types for a member's status and etcd's member list, and helpers for URLs and TLS options."""
 
 from __future__ import annotations
 
@@ -11,23 +11,24 @@ from attrs import field, frozen
 from etcdmesos.etcd.versions import option
 from etcdmesos.untrusted_text import cut, cut_name
 
-MOST_ERRORS = 20
+MAX_STATUS_ERRORS = 20
 
 
-def _some(errors: Iterable[str]) -> tuple[str, ...]:
-    return tuple(cut(error) for error in islice(errors, MOST_ERRORS))
+def _limit_errors(errors: Iterable[str]) -> tuple[str, ...]:
+    return tuple(cut(error) for error in islice(errors, MAX_STATUS_ERRORS))
 
 
 UNKNOWN = "0" * 16
-"""In place of a member's id."""
+"""The placeholder for an unknown member ID."""
 
 
 @frozen(order=True)
 class Alarm:
-    """One raised alarm.  Every member's Status names all of the cluster's."""
+    """One raised alarm.  Every member's Status lists all alarms of the cluster."""
 
     member_id: str
-    """Who raised it; UNKNOWN when etcd cannot tell which member is corrupt, or does not tell us."""
+    """The member that raised it.  This is UNKNOWN if etcd cannot tell which member is corrupt, or
+    does not report the member."""
     kind: str
     """NOSPACE or CORRUPT."""
 
@@ -49,18 +50,21 @@ class MemberHealth:
     applied_index: int
     revision: int
     db_size: int
-    """Bytes on disk."""
+    """The size of the database file, in bytes."""
     db_size_in_use: int
     learner: bool
     alarms: tuple[Alarm, ...] = ()
-    """Of the whole cluster, sorted."""
-    errors: tuple[str, ...] = field(default=(), converter=_some)
+    """The alarms of the whole cluster, sorted."""
+    errors: tuple[str, ...] = field(default=(), converter=_limit_errors)
     defragmenting: bool = False
-    """It answers no client until it is through with that."""
+    """Whether the member is being defragmented.  It answers no client until that is finished."""
 
     @property
     def serving_voter(self) -> bool:
-        """A voter that knows a leader.  `/health` is not the test: it is true on a learner."""
+        """Return whether the member is a voter that knows a leader.
+
+        `/health` cannot replace this test, because it also succeeds on a learner.
+        """
         return not self.learner and self.leader != ""
 
 
@@ -73,13 +77,16 @@ class Fsyncs:
 
     @property
     def mean(self) -> float:
-        """Seconds per fsync.  There must be at least one."""
+        """Return the mean number of seconds per fsync.  `count` must not be 0."""
         return self.seconds / self.count
 
 
 @frozen(kw_only=True)
 class ListedMember:
-    """One entry of etcd's member list.  The id is 16 hex digits; an unstarted one has no name."""
+    """One entry of etcd's member list.
+
+    The ID is 16 hex digits.  A member that has never started has no name.
+    """
 
     id: str
     name: str = field(converter=cut_name)
@@ -90,36 +97,38 @@ class ListedMember:
 
 @frozen(kw_only=True)
 class MemberList:
-    """etcd's member list, in the order of ids."""
+    """etcd's member list, sorted by ID."""
 
     cluster_id: str
     members: tuple[ListedMember, ...]
     refusal: str = ""
-    """With what etcd refuses whoever asked, and told this all the same; "" where it grants all."""
+    """The error with which etcd's authentication denies this client's requests, although the list
+    could be read.  It is "" if the client has full access."""
     whole: bool = True
-    """Whether others than the member that told this are in it, too."""
+    """Whether the list is complete.  If not, it has only the member that responded."""
     cluster_version: str = ""
-    """The oldest that a member may have; "" when it was not asked for, or is not decided yet."""
+    """The oldest etcd version that a member may run; "" if it was not requested or is not decided
+    yet."""
 
     def at(self, peer_url: str) -> ListedMember | None:
-        """The entry with this peer URL."""
+        """Return the member with this peer URL, or None."""
         return next((entry for entry in self.members if peer_url in entry.peer_urls), None)
 
     def entry(self, member_id: str) -> ListedMember | None:
-        """The entry with this id."""
+        """Return the member with this ID, or None."""
         return next((entry for entry in self.members if entry.id == member_id), None)
 
     @property
     def voters(self) -> int:
-        """How many voters it lists."""
+        """Return the number of voters in the list."""
         return sum(not entry.learner for entry in self.members)
 
 
-# A living cluster as it was found at the addresses that the operator gave.
+# A running external cluster, as found at the addresses that the operator gave
 
 
 ETCD_DEFAULT_QUOTA = 2 * 1024**3
-"""In bytes (etcd.io, System limits)."""
+"""etcd's default quota, in bytes (etcd.io, System limits)."""
 MOST_TXN_OPS_MEASURED = 8000
 """A larger --max-txn-ops is measured as this: the trial request must fit into one HTTP/2 frame."""
 
@@ -134,26 +143,26 @@ class V2Api(enum.Enum):
 
 @frozen(kw_only=True)
 class FoundMember:
-    """One entry of its member list, and what that member says of itself."""
+    """One entry of an external cluster's member list, and what that member reports about itself."""
 
     id: str
-    """16 hex digits."""
+    """The member ID, as 16 hex digits."""
     name: str = field(converter=cut_name)
-    """"" if it never started."""
+    """The name is "" if the member has never started."""
     peer_urls: tuple[str, ...]
     client_url: str = ""
-    """Where it answered: an address that the operator gave, or that it advertises."""
+    """The URL at which it responded: one that the operator gave, or one that it advertises."""
     learner: bool = False
     health: MemberHealth | None = None
-    """None if it did not answer."""
+    """Its status, or None if it did not respond."""
     failure: str = field(default="", converter=cut)
-    """Why it did not."""
+    """Why it did not respond."""
     peer_failure: str = field(default="", converter=cut)
-    """Why nobody answered at its peer URLs; "" if somebody did."""
+    """Why none of its peer URLs responded; "" if one did."""
     peer_refusal: str = field(default="", converter=cut)
-    """Why a handshake there failed, with a certificate such as new members get."""
+    """Why a TLS handshake at its peer URL failed, with a certificate like that of a new member."""
     options: Mapping[str, str] = {}
-    """Those that it was started with, by name, as far as it tells them or they can be measured."""
+    """The options that it was started with, by name, as far as they are reported or measured."""
     quota: int = 0
     """Its effective quota in bytes; negative if it has none, 0 if that is unknown."""
     v2: V2Api = V2Api.OFF
@@ -163,52 +172,61 @@ class FoundMember:
 
 @frozen(kw_only=True)
 class FoundCluster:
-    """All of it, as a quorum of its members had it."""
+    """An external cluster, according to a quorum of its members."""
 
     cluster_id: str
     version: str = ""
-    """etcd's cluster version; "" if it was not told."""
+    """etcd's cluster version; "" if it was not reported."""
     refusal: str = ""
-    """With what etcd refuses us, as it has users; "" if it does not."""
+    """The error with which etcd's authentication denies us access; "" if it does not."""
     auth: bool = False
     """Whether we had to log in, as authentication is enabled."""
     members: tuple[FoundMember, ...]
-    """In the order of their ids."""
+    """The members, sorted by ID."""
 
     @property
     def leader(self) -> str:
-        """The id of the member that most of them call their leader; "" for none."""
-        said = [one.health.leader for one in self.members if one.health is not None]
-        return max(sorted(set(said)), key=said.count, default="")
+        """Return the ID of the leader that most members report, or "" if most report none."""
+        leaders = [member.health.leader for member in self.members if member.health is not None]
+        return max(sorted(set(leaders)), key=leaders.count, default="")
 
     def option(self, name: str) -> str:
-        """What its members were started with; "" if they do not tell it, or have the default."""
-        return next((one.options[name] for one in self.members if name in one.options), "")
+        """Return the first value that a member reports for this option, or "" if none does."""
+        return next((member.options[name] for member in self.members if name in member.options), "")
 
     @property
     def quota(self) -> int:
-        """The smallest quota, which limits all members; negative for none, 0 if it is unknown."""
-        quotas = [one.quota for one in self.members]
+        """Return the smallest quota, which limits all members.
+
+        The result is negative if there is no quota, and 0 if it is unknown.
+        """
+        quotas = [member.quota for member in self.members]
         return min((quota for quota in quotas if quota > 0), default=min(quotas, default=0))
 
     @property
     def tells_options(self) -> bool:
-        """Whether they have them from their command line, which alone is told.  Members have peer
-        URLs; where it names none, they come from the environment or a file, and others may, too."""
+        """Return whether the members appear to get their options from the command line.
+
+        etcd reports only its command line.  Every member has peer URLs, so if the command line has
+        none, they come from the environment or a file, and other options may, too.
+        """
         names = ("initial-advertise-peer-urls", "listen-peer-urls")
         return any(self.option(name) for name in names)
 
     @property
     def compaction(self) -> str:
-        """How long they keep history, as a duration; "0" for ever, or where revisions count."""
-        kept = self.option("auto-compaction-retention") or "0"
-        if kept == "0" or self.option("auto-compaction-mode") not in ("", "periodic"):
+        """Return how long the members keep their history, as a duration.
+
+        The result is "0" if they keep it forever, or compact by a number of revisions.
+        """
+        retention = self.option("auto-compaction-retention") or "0"
+        if retention == "0" or self.option("auto-compaction-mode") not in ("", "periodic"):
             return "0"
-        return f"{kept}h" if kept.isdigit() else kept
+        return f"{retention}h" if retention.isdigit() else retention
 
 
 def place_of(url: str) -> tuple[str, str, int]:
-    """The scheme, host and port of one of etcd's URLs.  Raises ValueError if it has none."""
+    """Split an etcd URL into scheme, host and port.  Raises ValueError if one is missing."""
     scheme, separator, rest = url.partition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
     if scheme not in ("http", "https") or not (separator and host) or "/" in rest.rstrip("/"):
@@ -219,16 +237,16 @@ def place_of(url: str) -> tuple[str, str, int]:
 
 
 def bracketed(host: str) -> str:
-    """`host` as it stands before a port."""
+    """Return `host` for use in HOST:PORT, with brackets if it is an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
 
 def addresses(urls: Iterable[str]) -> tuple[str, ...]:
-    """Those of etcd's `urls` that have a place; it also takes those of Unix sockets."""
-    return tuple(url for url in urls if _has_place(url))
+    """Return the `urls` that have a host and a port.  etcd also allows URLs of Unix sockets."""
+    return tuple(url for url in urls if _has_host_and_port(url))
 
 
-def _has_place(url: str) -> bool:
+def _has_host_and_port(url: str) -> bool:
     try:
         return bool(place_of(url))
     except ValueError:
@@ -236,14 +254,17 @@ def _has_place(url: str) -> bool:
 
 
 def is_local(url: str) -> bool:
-    """Whether only its own machine can reach that address."""
+    """Return whether `url` has a loopback host, which other machines cannot reach."""
     host = url.partition("://")[2].partition("/")[0].rpartition(":")[0].strip("[]")
     return host in ("localhost", "::1") or host.startswith("127.")
 
 
 def from_elsewhere(url: str, peer_url: str) -> str:
-    """`url` for other machines than the member's own: etcd's default, http://localhost:2379, is of
-    no use there, but they reach that machine by `peer_url`."""
+    """Return a member's client `url` in a form that other machines can use.
+
+    etcd's default, http://localhost:2379, works only on the member's own machine.  Such a host is
+    replaced by the host of `peer_url`, unless that is a loopback host, too.
+    """
     if not is_local(url) or is_local(peer_url):
         return url
     scheme, _, port = place_of(url)
@@ -253,15 +274,16 @@ def from_elsewhere(url: str, peer_url: str) -> str:
 def secure_options(
     *, certificate: str, key: str, authorities: str, members_name: str, version: str
 ) -> tuple[str, ...]:
-    """etcd's options for TLS, for members here and for those that are started outside.
+    """Return etcd's TLS options, both for our members and for external members.
 
-    A member with these options answers only who shows a certificate of `authorities`; and as a
-    peer only whose certificate is for `members_name`, or any of them if that is "".
+    With these options, a member requires a client certificate from a CA in `authorities`.  A peer's
+    certificate must also be valid for `members_name`, unless that is "".
 
-    The first three are files, `version` is etcd's.
+    `certificate`, `key` and `authorities` are file paths, and `version` is etcd's version.
     """
-    # A peer's certificate says that it is a member.  etcd would also have it say from where its
-    # connections come, which is another address where a machine has several.
+    # A peer's certificate already proves that it is a member.  By default etcd also checks it
+    # against the connection's source address, which can differ on a machine with several addresses.
+    # The last option turns that check off.
     return (
         f"--cert-file={certificate}",
         f"--key-file={key}",

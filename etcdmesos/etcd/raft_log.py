@@ -20,7 +20,11 @@ class LogPosition:
     """The term of the last entry; 0 if the log is unreadable, or the executor is too old."""
 
     def ahead_of(self, other: LogPosition) -> bool:
-        """Whether this log may have committed entries that `other` lacks, as in a raft election."""
+        """Return whether this log may have committed entries that `other` lacks.
+
+        The last entries are compared as in a raft election, unless the commit indexes already
+        decide it or a term is unknown.
+        """
         overlap = self.commit_index <= other.last_index and other.commit_index <= self.last_index
         if not (overlap and self.last_term and other.last_term):
             return self > other  # by the commit index first
@@ -33,17 +37,20 @@ class Tail:
 
     after_index: int
     after_revision: int
-    """All up to this index and this revision is committed."""
+    """Everything up to `after_index` and this revision is committed."""
     term: int
     """The term of the last entry."""
 
 
 def committed_revision(revision: int, tail: Tail | None) -> int:
-    """Up to which revision a snapshot of `revision` is known to be committed."""
+    """Return the revision up to which a snapshot at `revision` is known to be committed."""
     return revision if tail is None else tail.after_revision
 
 
 def shared_revision(revision: int, tail: Tail | None, term: int) -> int:
-    """Up to which revision a snapshot of `revision` has the writes of a copy from that term,
-    which is 0 if it is unknown."""
+    """Return the revision up to which a snapshot at `revision` has the writes of another copy.
+
+    `term` is the other copy's raft term, or 0 if it is unknown.  If it is unknown or later than the
+    tail's term, a later leader may have replaced the tail, so only the committed part counts.
+    """
     return revision if tail is None or 0 < term <= tail.term else tail.after_revision

@@ -27,25 +27,28 @@ on.  Every supported version has all other options that members get."""
 
 @lru_cache(maxsize=64)
 def numbers(text: str) -> Version | None:
-    """Major, minor and patch number of a version; None if `text` is not a version."""
-    found = re.match(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", text)
-    return None if found is None else (int(found[1]), int(found[2]), int(found[3]))
+    """Parse `text` as (major, minor, patch), or return None if it is not a version."""
+    match = re.match(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", text)
+    return None if match is None else (int(match[1]), int(match[2]), int(match[3]))
 
 
 def dotted(version: tuple[int, ...]) -> str:
-    """The version as text, such as "3.5.30"."""
+    """Return the version as text, such as "3.5.30"."""
     return ".".join(map(str, version))
 
 
 def option(name: str, value: object, version: str) -> tuple[str, ...]:
-    """The argument that sets one of OPTIONS; empty if that version does not have the option.  An
-    unknown version counts as the newest."""
-    running = numbers(version)
-    known = [since for since in OPTIONS[name] if running is None or since <= running]
-    return (f"--{OPTIONS[name][max(known)]}={value}",) if known else ()
+    """Return the argument that sets the option `name`, spelled as this etcd `version` expects.
+
+    `name` is a key of OPTIONS.  The result is empty if the version lacks the option.  An unknown
+    version is treated as the newest.
+    """
+    parsed = numbers(version)
+    introduced_in = [since for since in OPTIONS[name] if parsed is None or since <= parsed]
+    return (f"--{OPTIONS[name][max(introduced_in)]}={value}",) if introduced_in else ()
 
 
 def option_name(argument: str) -> str:
-    """The name that the newest version has for the option in `--NAME=VALUE`."""
+    """Return the name that the newest etcd uses for the option in `--NAME=VALUE`."""
     name = argument.lstrip("-").partition("=")[0]
     return next((newest for newest, names in OPTIONS.items() if name in names.values()), name)

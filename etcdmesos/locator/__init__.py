@@ -1,5 +1,5 @@
-"""Where a cluster is: from what the Mesos master, the scheduler and etcd say to endpoints.
+"""Works out a cluster's endpoints from the responses of the Mesos master, the scheduler and etcd.
 
-Pure: who reads is in `etcdmesos.adapters.locator.cluster_finder`; who wants to know uses
-`etcdmesos.discovery`.
+There is no I/O here.  `etcdmesos.adapters.locator.cluster_finder` sends the requests, and
+applications use `etcdmesos.discovery`.
 """

@@ -1,4 +1,9 @@
-"""Which of the member lists that were read is the cluster's."""
+"""Decides which cluster is the current one, and at which addresses clients reach its voters.
+
+Clients must not be sent to a former cluster, whose members may still run after a reseed.  No single
+source knows enough to prevent that.  The Mesos master knows the tasks, only etcd knows which of
+them are voters, and only the scheduler knows which cluster is current.
+"""
 
 from __future__ import annotations
 
@@ -13,41 +18,40 @@ from etcdmesos.etcd.members import ListedMember, MemberList, addresses, from_els
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.mesos.tasks import TaskState
 
-# A cluster as its clients need to know it.
-
 
 @frozen(kw_only=True)
 class Voter:
     """A started voter, as etcd's member list has it."""
 
     id: str
-    """etcd's, 16 hex digits."""
+    """etcd's member ID, as 16 hex digits."""
     name: str
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
-    """At least one."""
+    """A voter has at least one client URL."""
 
 
 @frozen(kw_only=True)
 class Cluster:
-    """The started voters of one cluster id, as a quorum of them had it at one moment."""
+    """The started voters of one cluster, as a quorum of them listed them at one moment."""
 
     cluster_id: str
-    """etcd's, 16 hex digits; another one is another cluster, with other data."""
+    """etcd's cluster ID, as 16 hex digits.  A different ID means a different cluster and data."""
     voters: tuple[Voter, ...]
-    """In the order of their ids; at least one."""
+    """There is at least one voter.  They are sorted by ID."""
     has_users: bool = False
-    """Whether etcd answers its users alone."""
+    """Whether etcd's authentication is enabled, so that clients must log in."""
     server_name: str = ""
-    """With TLS: what the certificates of all members are for; "" when that is not known."""
+    """The host name in the TLS certificates of all members; "" without TLS, or if it is unknown."""
     as_listed: bool = True
-    """Whether etcd tells these addresses itself, and no others."""
+    """Whether these are exactly the addresses that etcd's own member list gives to clients."""
 
     @classmethod
     def of(cls, listing: MemberList) -> Self:
-        """The cluster of a member list, as nobody in particular was told it.
+        """Build a cluster from etcd's member list, with the addresses as they are listed.
 
-        A learner is no endpoint (it refuses most requests), and what was never started has no name.
+        Learners are left out, because they reject most requests.  So are members that have never
+        started, which have no name.
         """
         return cls(
             cluster_id=listing.cluster_id,
@@ -65,70 +69,81 @@ class Cluster:
         )
 
     def reached_at(self, told: Mapping[str, str]) -> Self:
-        """Without addresses that are for a voter's machine alone, as those of etcd are by default:
-        elsewhere somebody else may serve there.  A voter that has no others is where the scheduler
-        has `told`, by id, or else where its peers reach it."""
-        voters = tuple(_reached(voter, told.get(voter.id, "")) for voter in self.voters)
+        """Return the cluster with loopback client URLs replaced by ones that work elsewhere.
+
+        etcd advertises localhost by default, but on a client's machine another server may listen
+        there.  A voter that has no other URL gets its URL from `told`, which has the scheduler's
+        URLs by member ID, or else the host of its peer URL.
+        """
+        voters = tuple(_with_remote_urls(voter, told.get(voter.id, "")) for voter in self.voters)
         return evolve(self, voters=voters, as_listed=voters == self.voters)
 
     def without(self, ids: Collection[str]) -> Self:
-        """Without the voters that have these IDs, unless no other voter is left."""
+        """Return the cluster without the voters in `ids`, or unchanged if none would remain."""
         voters = tuple(voter for voter in self.voters if voter.id not in ids) or self.voters
         return evolve(self, voters=voters, as_listed=self.as_listed and voters == self.voters)
 
     @property
     def client_urls(self) -> tuple[str, ...]:
-        """Of all voters, such as `http://10.0.0.1:31001`."""
+        """Return the client URLs of all voters, such as `http://10.0.0.1:31001`."""
         return tuple(url for voter in self.voters for url in voter.client_urls)
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """`host:port` of all voters, as etcdctl's --endpoints takes them."""
+        """Return the `host:port` of all voters, in the form that etcdctl's --endpoints takes."""
         return tuple(url.partition("://")[2].rstrip("/") for url in self.client_urls)
 
 
-def _reached(voter: Voter, told: str) -> Voter:
+def _with_remote_urls(voter: Voter, announced_url: str) -> Voter:
+    """Return `voter` with client URLs that other machines can use, if any can be found.
+
+    The choices are, in order: its own URLs that are not loopback, the URL that the scheduler
+    announced, and its client ports on the host of its peer URL.
+    """
     urls = tuple(url for url in voter.client_urls if not is_local(url))
     peer_urls = addresses(voter.peer_urls)
-    if not urls and told:
-        urls = (told,)
+    if not urls and announced_url:
+        urls = (announced_url,)
     elif not urls and peer_urls:
-        served = addresses(voter.client_urls)
-        urls = tuple(from_elsewhere(url, peer_urls[0]) for url in served)
+        local_urls = addresses(voter.client_urls)
+        urls = tuple(from_elsewhere(url, peer_urls[0]) for url in local_urls)
     return evolve(voter, client_urls=urls or voter.client_urls)
 
 
 class NotFound(EtcdMesosError):
-    """No cluster can be told now; the text says why, in one line."""
+    """The cluster cannot be located at the moment.  The message says why, in one line."""
 
     def __init__(self, why: str, *, outdated: bool = False) -> None:
         super().__init__(why)
         self.outdated = outdated
-        """The cluster found last counts no more, or not now, and no other one is found yet."""
+        """Whether the last cluster that was found must not be used, at least for now."""
 
 
 @frozen(kw_only=True)
 class Answers:
-    """What became of asking members for their list, with a quorum's consent."""
+    """The results of asking members for a member list that a quorum has confirmed."""
 
     lists: Sequence[MemberList] = ()
     failures: Sequence[str] = ()
-    """Why others gave none, a line each."""
+    """One line for each member that returned no list, with the reason."""
 
 
 def joined(
-    lists: Sequence[MemberList], found: Cluster | None, silent: Collection[str]
+    lists: Sequence[MemberList], previous: Cluster | None, silent_urls: Collection[str]
 ) -> Sequence[MemberList]:
-    """One list of each cluster, made of those in which voters tell of themselves alone.
+    """Merge partial member lists, in which each voter lists only itself, into one per cluster.
 
-    Who was `found` last time and is `silent` now (a client URL) stays in it, as in etcd's own.
+    A voter of the `previous` cluster whose client URL is in `silent_urls` stays in the result, just
+    as an unresponsive member stays in etcd's own list.
     """
-    made: dict[str, MemberList] = {}
-    for one in lists:
-        before = made.get(one.cluster_id)
-        made[one.cluster_id] = one if before is None else _with(before, one.members)
-    if found is not None and found.cluster_id in made:
-        missed = (
+    by_cluster_id: dict[str, MemberList] = {}
+    for listing in lists:
+        merged = by_cluster_id.get(listing.cluster_id)
+        by_cluster_id[listing.cluster_id] = (
+            listing if merged is None else _add_members(merged, listing.members)
+        )
+    if previous is not None and previous.cluster_id in by_cluster_id:
+        silent_members = (
             ListedMember(
                 id=voter.id,
                 name=voter.name,
@@ -136,69 +151,75 @@ def joined(
                 client_urls=voter.client_urls,
                 learner=False,
             )
-            for voter in found.voters
-            if set(voter.client_urls) & set(silent)
+            for voter in previous.voters
+            if set(voter.client_urls) & set(silent_urls)
         )
-        made[found.cluster_id] = _with(made[found.cluster_id], missed)
-    return tuple(made.values())
+        by_cluster_id[previous.cluster_id] = _add_members(
+            by_cluster_id[previous.cluster_id], silent_members
+        )
+    return tuple(by_cluster_id.values())
 
 
-def _with(listing: MemberList, others: Iterable[ListedMember]) -> MemberList:
+def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberList:
+    """Return `listing` with those of `others` that it does not have yet, sorted by ID."""
     members = {member.id: member for member in (*others, *listing.members)}
-    return evolve(listing, members=tuple(members[one] for one in sorted(members)))
+    return evolve(listing, members=tuple(members[member_id] for member_id in sorted(members)))
 
 
 def choose(answers: Answers, *, counts: str, found: str) -> Cluster:
-    """The cluster of id `counts`.
+    """Return the current cluster from the members' `answers`.  Raises NotFound.
 
-    That is the one its scheduler announced last, or else the one found first.  Who knows neither
-    ("") takes what answers, unless several clusters do: after a reseed the old members may live on
-    somewhere, and only the scheduler can tell which is which.  `found` is the id of the cluster
-    found last.  Raises NotFound.
+    `counts` is the ID of the current cluster: the one that the scheduler last announced, or else
+    the first one that was found.  If it is "", any cluster that responds is accepted, unless
+    several do.  After a reseed the old members may still run somewhere, and only the scheduler can
+    tell which cluster is current.
+
+    `found` is the ID that the last successful lookup returned, or "".
     """
-    ids = sorted({listing.cluster_id for listing in answers.lists})
-    if not counts and len(ids) > 1:
+    cluster_ids = sorted({listing.cluster_id for listing in answers.lists})
+    if not counts and len(cluster_ids) > 1:
         raise NotFound(
-            f"members of {len(ids)} clusters answer ({', '.join(ids)}), and no scheduler says "
-            "which one is current: set -admin-urls to the scheduler's address"
+            f"members of {len(cluster_ids)} clusters answer ({', '.join(cluster_ids)}), and no "
+            "scheduler says which one is current: set -admin-urls to the scheduler's address"
         )
-    wanted = counts or "".join(ids)
+    wanted_id = counts or "".join(cluster_ids)
     for listing in answers.lists:
-        if listing.cluster_id == wanted:
+        if listing.cluster_id == wanted_id:
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
-    outdated = bool(found) and (counts not in ("", found) or (bool(ids) and found not in ids))
-    raise NotFound(_why(answers, ids, wanted), outdated=outdated)
+    outdated = bool(found) and (
+        counts not in ("", found) or (bool(cluster_ids) and found not in cluster_ids)
+    )
+    raise NotFound(_not_found_reason(answers, cluster_ids, wanted_id), outdated=outdated)
 
 
-def _why(answers: Answers, ids: Sequence[str], wanted: str) -> str:
-    if ids and wanted not in ids:
+def _not_found_reason(answers: Answers, cluster_ids: Sequence[str], wanted_id: str) -> str:
+    """Return why the members' `answers` have no usable list of the cluster `wanted_id`."""
+    if cluster_ids and wanted_id not in cluster_ids:
         return (
-            f"no member of cluster {wanted} answers; a member of cluster {ids[0]} does, but the "
-            "scheduler has not announced that cluster"
+            f"no member of cluster {wanted_id} answers; a member of cluster {cluster_ids[0]} does, "
+            "but the scheduler has not announced that cluster"
         )
     if answers.failures:
         return f"no member can reach a quorum: {'; '.join(sorted(set(answers.failures)))}"
     return "it has no running member yet"
 
 
-# What the Mesos master and the scheduler tell: whom to ask, and which cluster counts.  The master
-# knows tasks.  Which of them are voters etcd alone knows; and which cluster is the present one,
-# when there was another before, the scheduler alone.
+# What the Mesos master and the scheduler report
 
 SEEDING = ("reseeding", "restoring")
-"""The phases of `statecharts/cluster.yaml` in which nobody may use the members."""
+"""Clients must not use the members in these phases of `statecharts/cluster.yaml`."""
 
 
 @frozen(kw_only=True)
 class Hints:
-    """Whom to ask about a cluster."""
+    """The addresses at which to ask about a cluster, according to the Mesos master."""
 
     client_urls: tuple[str, ...] = ()
-    """Of the members that run; perhaps learners, perhaps of a cluster of the past."""
+    """The URLs of the running members, which may be learners or belong to a former cluster."""
     admin_urls: tuple[str, ...] = ()
-    """Where its scheduler perhaps listens."""
+    """The URLs at which the cluster's scheduler may be listening."""
 
 
 @frozen(kw_only=True)
@@ -211,33 +232,37 @@ class Advice:
 
 @frozen(kw_only=True)
 class Announced:
-    """What the acting scheduler says of its cluster."""
+    """What the active scheduler reports about its cluster."""
 
     cluster_id: str
-    """"" while there is none that clients may use."""
+    """The ID is "" while there is no cluster that clients may use."""
     client_urls: tuple[str, ...] = ()
-    """Of its members."""
+    """The client URLs of all members."""
     by_id: Mapping[str, str] = {}
-    """The same by etcd's ids, as far as those are known."""
+    """The client URLs by etcd's member ID, for the members whose ID is known."""
     corrupt: frozenset[str] = frozenset()
     """The ids of members that clients must not use."""
     voters: tuple[Voter, ...] = ()
-    """For a proxy that cannot ask the members themselves."""
+    """The voters, for a proxy that cannot ask the members itself."""
     advice: Advice = Advice()
     reseeding: bool = False
-    """Its members are being stopped, or one of them serves as a seed that may yet be given up."""
+    """Whether a reseed or restore is in progress.  The members are then being stopped, or one of
+    them runs as a seed that may still be abandoned."""
     why: str = ""
-    """What the scheduler waits for, in its own words."""
+    """The scheduler's description of what it is waiting for."""
 
 
 def present(frameworks: Iterable[ListedFramework]) -> tuple[ListedFramework, ...]:
-    """Those that are active; if none is, all: a scheduler may be away while its cluster serves."""
+    """Return the active frameworks, or all frameworks if none is active.
+
+    A cluster keeps serving while its scheduler is down, and its framework is then inactive.
+    """
     listed = tuple(frameworks)
-    return tuple(f for f in listed if f.active) or listed
+    return tuple(framework for framework in listed if framework.active) or listed
 
 
 def hints(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
-    """What the frameworks and the labels of their running tasks tell."""
+    """Return the admin URLs of the `frameworks`, and the client URLs of their running tasks."""
     client_urls: list[str] = []
     admin_urls: list[str] = []
     for framework in frameworks:
@@ -251,17 +276,19 @@ def hints(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
 
 
 def announced(stats: Any, cluster_name: str) -> Announced | None:
-    """The word of a scheduler, from the body of its /stats: that has the members, the cluster's id
-    and whether this scheduler acts, all of one moment.
+    """Parse the body of a scheduler's /stats, or return None if that scheduler is a standby.
 
-    None for a standby, which knows the record at best.  Raises ValueError when it is another
-    cluster's scheduler, or none.
+    /stats gives the members, the cluster ID and the scheduler's role as of the same moment.  A
+    standby is ignored, because it knows the stored record at best.  Raises ValueError if the body
+    is from another cluster's scheduler, or not from a scheduler.
     """
     try:
         if stats["cluster_name"] != cluster_name:
             raise ValueError(f"is the scheduler of cluster {stats['cluster_name']!r:.100}")
-        identified = {str(member["id"]): member for member in stats["members"] if member.get("id")}
-        word = Announced(
+        members_by_id = {
+            str(member["id"]): member for member in stats["members"] if member.get("id")
+        }
+        announcement = Announced(
             cluster_id=str(stats["cluster_id"]),
             client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
             by_id={
@@ -269,18 +296,21 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
                 for member in stats["members"]
                 if member.get("id") and member["clientURL"]
             },
-            corrupt=frozenset(str(one["id"]) for one in stats["members"] if one.get("corrupt")),
-            voters=_voters(identified),
-            advice=_advice(identified),
+            corrupt=frozenset(
+                str(member["id"]) for member in stats["members"] if member.get("corrupt")
+            ),
+            voters=_parse_voters(members_by_id),
+            advice=_parse_advice(members_by_id),
             reseeding=stats["phase"] in SEEDING,
             why=str(stats["why"]),
         )
-        return word if stats["role"] == "leader" else None
+        return announcement if stats["role"] == "leader" else None
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError(f"is not an etcd-mesos scheduler: {error!r:.100}") from error
 
 
-def _voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
+def _parse_voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
+    """Return the voters that have a client URL, from the members of /stats by ID."""
     return tuple(
         Voter(
             id=member_id,
@@ -293,10 +323,15 @@ def _voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
     )
 
 
-def _advice(members: Mapping[str, Any]) -> Advice:
+def _parse_advice(members: Mapping[str, Any]) -> Advice:
+    """Return which members clients should avoid, from the members of /stats by ID."""
     return Advice(
-        not_serving=frozenset(i for i, m in members.items() if m.get("serving") is False),
+        not_serving=frozenset(
+            member_id for member_id, member in members.items() if member.get("serving") is False
+        ),
         leaving=frozenset(
-            i for i, m in members.items() if m.get("leaving") or m.get("step") == "removing"
+            member_id
+            for member_id, member in members.items()
+            if member.get("leaving") or member.get("step") == "removing"
         ),
     )

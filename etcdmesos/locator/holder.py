@@ -6,7 +6,9 @@ import re
 
 
 def admin_of(holder: object) -> str:
-    """The leader's admin host:port in `holder`, a field of a standby's /stats; "" if it has
-    none."""
-    found = re.search(r", admin (\S+)$", str(holder))
-    return found[1] if found else ""
+    """Return the leading scheduler's admin host:port, or "" if `holder` does not contain it.
+
+    `holder` is the field of a standby's /stats that describes the leader.
+    """
+    match = re.search(r", admin (\S+)$", str(holder))
+    return match[1] if match else ""

@@ -1,5 +1,5 @@
-"""Mesos' words as values: offers, task statuses, task descriptions, the master's state, RecordIO.
+"""Data types for Mesos: offers, resources, tasks, task statuses, the master's state, RecordIO.
 
-Pure: parses and builds the JSON of the v1 HTTP API and decides nothing.  Sockets, drivers and
-processes live in `etcdmesos.adapters` and `etcdmesos.local_mesos`, which both use these types.
+These modules parse and build Mesos' JSON.  They do no I/O and make no decisions.  Sockets, drivers
+and processes are in `etcdmesos.adapters` and `etcdmesos.local_mesos`, which both use these types.
 """

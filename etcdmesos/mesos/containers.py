@@ -1,4 +1,4 @@
-"""Containers with an image, and the sandboxes that they can see."""
+"""Describes containers that have an image, and which sandboxes they must mount."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ _NAME = r"[A-Za-z0-9][A-Za-z0-9._-]*"
 _IMAGE = re.compile(
     rf"({_NAME}:\d+/)?{_NAME}(/{_NAME})*(:\w[\w.-]*)?(@[a-z0-9]+:[0-9a-f]{{32,}})?", re.ASCII
 )
-_LONGEST_IMAGE = 512
-_SANDBOX = re.compile(
+_MAX_IMAGE_NAME_LENGTH = 512
+_SANDBOX_PATH = re.compile(
     r"(?P<work_dir>/|/.*/)slaves/(?P<framework>[^/]+/frameworks/[^/]+)/executors/[^/]+/runs/[^/]+"
 )
 
@@ -24,10 +24,10 @@ class Container:
     image: str
     """The name of a Docker image."""
     mounts: tuple[str, ...] = ()
-    """Directories of the agent, which are writable at the same paths in the container."""
+    """These directories of the agent are mounted writable, at the same paths."""
 
     def to_json(self) -> dict[str, Any]:
-        """The v1 API's ContainerInfo."""
+        """Return the container as a ContainerInfo of the v1 API."""
         return {
             "type": "MESOS",
             "mesos": {"image": {"type": "DOCKER", "docker": {"name": self.image}}},
@@ -43,28 +43,36 @@ class Container:
 
 
 def image_name(text: str) -> str:
-    """`text`, if it is empty or the name of a Docker image.  Raises ValueError."""
-    if text and (len(text) > _LONGEST_IMAGE or not _IMAGE.fullmatch(text)):
+    """Return `text` if it is empty or a valid Docker image name.  Raises ValueError otherwise."""
+    if text and (len(text) > _MAX_IMAGE_NAME_LENGTH or not _IMAGE.fullmatch(text)):
         raise ValueError("expected an image name: [REGISTRY/]NAME[:TAG][@DIGEST]")
     return text
 
 
 def mounts_to_reach(sandbox: str, agent_id: str, framework_id: str) -> tuple[str, ...]:
-    """What a new container on that agent must mount to take data from an earlier `sandbox`.
-    Empty if the path of `sandbox` does not include the agent's work directory.
+    """Return the directories that a new container must mount to take data from an old `sandbox`.
 
-    The mount contains the new sandbox, too.  So it exists even if the agent has deleted the
-    earlier one, the data moves by a rename, and the sandboxes of tasks in between are visible.
+    The result is empty if the path of `sandbox` does not include the agent's work directory.
+
+    The mounted directory also contains the new sandbox.  So it exists even if the agent has deleted
+    the old one, the data can be moved by a rename, and the sandboxes of any tasks in between are
+    visible.
     """
-    found = _SANDBOX.fullmatch(sandbox)
-    if found is None:
+    match = _SANDBOX_PATH.fullmatch(sandbox)
+    if match is None:
         return ()
-    agents, framework = f"{found['work_dir']}slaves", f"{agent_id}/frameworks/{framework_id}"
-    return (f"{agents}/{framework}" if found["framework"] == framework else agents,)
+    agents_dir, framework_dir = (
+        f"{match['work_dir']}slaves",
+        f"{agent_id}/frameworks/{framework_id}",
+    )
+    return (f"{agents_dir}/{framework_dir}" if match["framework"] == framework_dir else agents_dir,)
 
 
 def with_work_dir(sandbox: str, neighbour: str) -> str:
-    """The full path of `sandbox`, if it is relative to the work directory of `neighbour`, another
-    sandbox of its agent.  Otherwise `sandbox` itself."""
-    found = _SANDBOX.fullmatch(neighbour)
-    return found["work_dir"] + sandbox if found and sandbox.startswith("slaves/") else sandbox
+    """Return the full path of `sandbox`, using the work directory in the path of `neighbour`.
+
+    `neighbour` is another sandbox on the same agent.  `sandbox` is returned unchanged if it is not
+    relative to the work directory, or if `neighbour` does not reveal that directory.
+    """
+    match = _SANDBOX_PATH.fullmatch(neighbour)
+    return match["work_dir"] + sandbox if match and sandbox.startswith("slaves/") else sandbox

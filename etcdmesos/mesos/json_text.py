@@ -1,7 +1,7 @@
-"""How Mesos writes: JSON, read whole or piece by piece, and RecordIO, the framing of its streams.
+"""Parses Mesos' JSON, whole or as a stream, and encodes and decodes RecordIO.
 
-Mesos passes on what operators and other frameworks gave it, also where that is no text: a byte that
-is not UTF-8, half of a surrogate pair.  Both are read as U+FFFD here.
+Mesos passes on whatever operators and other frameworks gave it, even if it is not valid text: bytes
+that are not UTF-8, or half of a surrogate pair.  Both are replaced by U+FFFD here.
 """
 
 from __future__ import annotations
@@ -14,47 +14,45 @@ from typing import Any
 
 from attrs import define
 
-_HALVES = re.compile("[\ud800-\udfff]")
-"""Surrogates, which stand for bytes that are no UTF-8, too (`surrogateescape`)."""
+_SURROGATES = re.compile("[\ud800-\udfff]")
+"""Surrogates also stand for bytes that are not UTF-8 (see `surrogateescape`)."""
 
 
 def loads(data: bytes) -> Any:
-    """The document in `data`.  Raises ValueError or RecursionError when it is no JSON."""
+    """Parse the JSON document in `data`.  Raises ValueError or RecursionError if it is invalid."""
     text = data.decode("utf-8", "surrogateescape")
     value = json.loads(text)
-    return legible(value) if may_be_illegible(text) else value
+    return legible(value) if may_have_surrogates(text) else value
 
 
-def may_be_illegible(text: str) -> bool:
-    """Whether `legible` may change what the JSON `text` holds; much quicker than that."""
+def may_have_surrogates(text: str) -> bool:
+    """Return whether the parsed JSON `text` may need `legible`, which is much slower than this."""
     return "\\u" in text or not text.isascii()
 
 
 def legible(value: Any) -> Any:
-    """`value`, as JSON was read, with U+FFFD for what is no character.
+    """Return a parsed JSON value in which every surrogate is replaced by U+FFFD.
 
-    An agent's resources must go back to the master exactly as they came.  Where they could not,
-    they are left out: an offer without any is declined.
+    An agent's resources must be sent back to the master exactly as they came.  If the replacement
+    would change them, they are all dropped, and the empty offer is then declined.
     """
     match value:
         case str():
-            return _HALVES.sub("\ufffd", value)
+            return _SURROGATES.sub("\ufffd", value)
         case list():
-            return [legible(each) for each in value]
+            return [legible(item) for item in value]
         case dict():
-            read = {legible(key): legible(each) for key, each in value.items()}
-            if "resources" in read and read["resources"] != value["resources"]:
-                read["resources"] = []
-            return read
+            cleaned = {legible(key): legible(item) for key, item in value.items()}
+            if "resources" in cleaned and cleaned["resources"] != value["resources"]:
+                cleaned["resources"] = []
+            return cleaned
     return value
 
 
-# A document taken apart while it arrives, so that no more than one piece is held at a time.  A
-# master's state may have a hundred megabytes, of which a reader wants a few kilobytes.  (ijson does
-# the same, but is compiled, or slow.)
+# Streaming JSON
 
 Path = tuple[str | int, ...]
-"""Keys of objects and indexes of arrays, from the root on."""
+"""The object keys and array indexes that lead from the root to a value."""
 
 PIECE_CHARACTERS_MAX = 16 * 1024 * 1024
 
@@ -64,20 +62,24 @@ _DECODER = json.JSONDecoder()
 
 
 @define
-class _Open:
-    """A container that is being walked through."""
+class _OpenContainer:
+    """An object or array whose closing bracket has not been parsed yet."""
 
     is_object: bool
-    at: str | int = -1
-    """The key, or index, of the value that comes or came last."""
+    key: str | int = -1
+    """The key or index of the current value, or of the previous one between two values."""
 
 
 class JsonPieces:
-    """Feed it the bytes of one document, then `finish`.  What is no text in it is read as by
-    `json_text.loads`.
+    """Splits one JSON document into small values ("pieces") while it arrives.
 
-    `depths` says by key of the root object how long the path of a piece is; for other keys it is
-    `depth`.  Scalars nearer to the root are pieces, too.
+    A master's state can have a hundred megabytes, of which a reader needs a few kilobytes, so only
+    one piece is held at a time.  (ijson does the same, but it is either compiled or slow.)
+
+    Call `feed` with the bytes, and then `finish`.  Invalid text is replaced as in `loads`.
+
+    A piece is a value whose path has the length `depth`, or a scalar with a shorter path.  `depths`
+    overrides that length for some keys of the root object.
     """
 
     def __init__(
@@ -88,71 +90,78 @@ class JsonPieces:
         depths: Mapping[str, int],
         depth: int = 2,
     ) -> None:
-        """`opened` is told of each container walked into, and whether it is an object; `piece` of
-        each piece.  What they raise comes out of `feed` and `finish`."""
-        self._tell_opened, self._tell_piece = opened, piece
+        """Set the callbacks, whose exceptions propagate from `feed` and `finish`.
+
+        `opened(path, is_object)` is called for each object or array that the parser enters, and
+        `piece(path, value)` for each piece.
+        """
+        self._on_opened, self._on_piece = opened, piece
         self._depths, self._depth = depths, depth
         self._utf8 = codecs.getincrementaldecoder("utf-8")("surrogateescape")
         self._text = ""
-        self._may_be_illegible = False
-        self._at = 0
-        self._wanted = 1
-        self._open: list[_Open] = []
-        self._expected: Callable[[str, bool], bool] = self._value
-        self._ended = False
+        self._may_have_surrogates = False
+        self._position = 0
+        self._parse_at_length = 1
+        self._containers: list[_OpenContainer] = []
+        self._parse_next: Callable[[str, bool], bool] = self._parse_value
+        self._complete = False
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes.  Raises ValueError or RecursionError when they are no JSON.
+        """Parse the next bytes.  Raises ValueError or RecursionError if they are not JSON.
 
-        A piece that is no JSON may be noticed only with the end of the document.
+        An invalid piece may be detected only by `finish`.
         """
         self._append(self._utf8.decode(data))
-        if len(self._text) >= self._wanted:
-            self._go(last=False)
-            rest = len(self._text) - self._at
-            if rest > PIECE_CHARACTERS_MAX:
+        if len(self._text) >= self._parse_at_length:
+            self._parse_buffer(last=False)
+            unparsed = len(self._text) - self._position
+            if unparsed > PIECE_CHARACTERS_MAX:
                 raise ValueError(f"a value has more than {PIECE_CHARACTERS_MAX} characters")
-            # A large piece is tried again only when there is twice as much of it.
-            self._wanted = 2 * rest
+            # Parse an incomplete piece again only when the buffer has doubled.
+            self._parse_at_length = 2 * unparsed
 
     def finish(self) -> None:
-        """The document is complete.  Raises ValueError or RecursionError when it is not JSON."""
+        """Parse the rest of the document.  Raises ValueError or RecursionError if it is invalid."""
         self._append(self._utf8.decode(b"", final=True))
-        self._go(last=True)
-        if not self._ended or self._at < len(self._text):
+        self._parse_buffer(last=True)
+        if not self._complete or self._position < len(self._text):
             raise ValueError("the document ends early")
 
     def _append(self, text: str) -> None:
-        self._text = self._text[self._at :] + text
-        self._at = 0
-        self._may_be_illegible = may_be_illegible(self._text)
+        """Drop the parsed part of the buffer, and add `text` to the rest."""
+        self._text = self._text[self._position :] + text
+        self._position = 0
+        self._may_have_surrogates = may_have_surrogates(self._text)
 
     def _decode(self) -> tuple[Any, int]:
-        """The value that begins here, and where it ends.  Raises JSONDecodeError."""
-        value, end = _DECODER.raw_decode(self._text, self._at)
-        return (legible(value) if self._may_be_illegible else value), end
+        """Return the value at the current position, and its end.  Raises JSONDecodeError."""
+        value, end = _DECODER.raw_decode(self._text, self._position)
+        return (legible(value) if self._may_have_surrogates else value), end
 
-    def _go(self, *, last: bool) -> None:
+    def _parse_buffer(self, *, last: bool) -> None:
+        """Parse as much of the buffer as possible.  `last` means that no more text will come."""
         while True:
-            # Always a match, of nothing if need be.
-            space = _SPACE.match(self._text, self._at)
-            self._at = space.end() if space else self._at
-            if self._at == len(self._text):
+            # This always matches, possibly the empty string.
+            space = _SPACE.match(self._text, self._position)
+            self._position = space.end() if space else self._position
+            if self._position == len(self._text):
                 return
-            if self._ended:
+            if self._complete:
                 raise ValueError("unexpected data after the document")
-            if not self._expected(self._text[self._at], last):
+            if not self._parse_next(self._text[self._position], last):
                 return
 
-    # What may come next.  Each takes in one thing and returns True, or False for want of text.
+    # The parser's states.  Each method gets the next character, and whether the input is complete.
+    # It consumes one item and returns True, or returns False if it needs more text.
 
-    def _value(self, char: str, last: bool) -> bool:
-        path = tuple(each.at for each in self._open)
-        if char in "{[" and len(path) < self._depth_at(path):
-            self._tell_opened(path, char == "{")
-            self._open.append(_Open(is_object=char == "{"))
-            self._expected = self._first_key if char == "{" else self._first_element
-            self._at += 1
+    def _parse_value(self, char: str, last: bool) -> bool:
+        """Enter a container, or parse a whole piece.  Return False if more text is needed."""
+        path = tuple(container.key for container in self._containers)
+        if char in "{[" and len(path) < self._piece_depth(path):
+            self._on_opened(path, char == "{")
+            self._containers.append(_OpenContainer(is_object=char == "{"))
+            self._parse_next = self._parse_first_key if char == "{" else self._parse_first_element
+            self._position += 1
             return True
         try:
             value, end = self._decode()
@@ -161,31 +170,34 @@ class JsonPieces:
                 raise
             return False
         if not last and char not in '{["' and self._text[end : end + 1] not in _DELIMITERS:
-            return False  # a number may go on
-        self._at = end
-        self._tell_piece(path, value)
+            return False  # a number may continue in the next bytes
+        self._position = end
+        self._on_piece(path, value)
         self._after_value()
         return True
 
-    def _depth_at(self, path: Path) -> int:
+    def _piece_depth(self, path: Path) -> int:
+        """Return the path length at which values in this part of the document are pieces."""
         return self._depths.get(str(path[0]), self._depth) if path else 1
 
-    def _first_element(self, char: str, last: bool) -> bool:
-        return self._close() if char == "]" else self._element(char, last)
+    def _parse_first_element(self, char: str, last: bool) -> bool:
+        return self._close_container() if char == "]" else self._parse_element(char, last)
 
-    def _element(self, char: str, last: bool) -> bool:
-        here = self._open[-1]
-        before = here.at
-        here.at = int(before) + 1
-        if self._value(char, last):
+    def _parse_element(self, char: str, last: bool) -> bool:
+        """Parse the next element of an array.  Return False if more text is needed."""
+        array = self._containers[-1]
+        previous_index = array.key
+        array.key = int(previous_index) + 1
+        if self._parse_value(char, last):
             return True
-        here.at = before
+        array.key = previous_index
         return False
 
-    def _first_key(self, char: str, last: bool) -> bool:
-        return self._close() if char == "}" else self._key(char, last)
+    def _parse_first_key(self, char: str, last: bool) -> bool:
+        return self._close_container() if char == "}" else self._parse_key(char, last)
 
-    def _key(self, char: str, last: bool) -> bool:
+    def _parse_key(self, char: str, last: bool) -> bool:
+        """Parse an object's key and the colon after it.  Return False if more text is needed."""
         if char != '"':
             raise ValueError(f"a key was expected, not {char!r}")
         try:
@@ -194,66 +206,64 @@ class JsonPieces:
             if last:
                 raise
             return False
-        colon = _SPACE.match(self._text, end)
-        end = colon.end() if colon else end
+        space = _SPACE.match(self._text, end)
+        end = space.end() if space else end
         if end == len(self._text):
             return False
         if self._text[end] != ":":
             raise ValueError(f"a colon was expected, not {self._text[end]!r}")
-        self._open[-1].at = key
-        self._at = end + 1
-        self._expected = self._value
+        self._containers[-1].key = key
+        self._position = end + 1
+        self._parse_next = self._parse_value
         return True
 
-    def _comma_or_end(self, char: str, _last: bool) -> bool:
-        here = self._open[-1]
-        if char == ("}" if here.is_object else "]"):
-            return self._close()
+    def _parse_comma_or_end(self, char: str, _last: bool) -> bool:
+        """Consume the comma or the closing bracket that follows a value."""
+        container = self._containers[-1]
+        if char == ("}" if container.is_object else "]"):
+            return self._close_container()
         if char != ",":
             raise ValueError(f"a comma or a closing bracket was expected, not {char!r}")
-        self._at += 1
-        self._expected = self._key if here.is_object else self._element
+        self._position += 1
+        self._parse_next = self._parse_key if container.is_object else self._parse_element
         return True
 
-    def _close(self) -> bool:
-        self._at += 1
-        self._open.pop()
+    def _close_container(self) -> bool:
+        self._position += 1
+        self._containers.pop()
         self._after_value()
         return True
 
     def _after_value(self) -> None:
-        self._ended = not self._open
-        self._expected = self._comma_or_end
+        self._complete = not self._containers
+        self._parse_next = self._parse_comma_or_end
 
 
-# RecordIO: the framing of Mesos' event streams, as pure functions on bytes.
-#
-# A record is its length in decimal digits, a newline, and that many bytes. Both
-# sides use it: the adapters decode, the embedded Mesos encodes. No I/O and no
-# JSON belongs here.
+# RecordIO frames Mesos' event streams.  A record is its length in decimal digits, a newline, and
+# that many bytes.  The adapters decode it, and the embedded Mesos encodes it.
 
 
 RECORD_BYTES_MAX = 256 * 1024 * 1024
-"""The largest event offers all agents at once: 5 KB for each of 50,000."""
-# A length of more digits than this is garbage, not a record somebody sends.
+"""The largest event is an offer of all agents at once: 5 KB for each of 50,000 agents."""
+# A length with more digits than this is garbage.
 _LENGTH_DIGITS_MAX = 20
 
 
 def encode(record: bytes) -> bytes:
-    """Frame one record."""
+    """Return `record` with its RecordIO length prefix."""
     return b"%d\n%b" % (len(record), record)
 
 
 class Decoder:
-    """Takes bytes in pieces of any size, gives back whole records.
+    """Splits a RecordIO stream, which arrives in chunks of any size, into whole records.
 
-    The work is linear in the number of bytes fed, however small the pieces are.
-    After a ValueError the stream is lost: there is no way to find the next record.
+    The work is linear in the number of bytes, however small the chunks are.  After a ValueError the
+    stream is unusable, because the start of the next record cannot be found.
     """
 
     def __init__(self) -> None:
-        self._length = b""
-        self._missing: int | None = None
+        self._length_digits = b""
+        self._missing_bytes: int | None = None
         self._pieces: list[bytes] = []
 
     def feed(self, data: bytes) -> list[bytes]:
@@ -263,32 +273,33 @@ class Decoder:
         """
         records: list[bytes] = []
         position = 0
-        while position < len(data) or self._missing == 0:
-            if self._missing is None:
+        while position < len(data) or self._missing_bytes == 0:
+            if self._missing_bytes is None:
                 position = self._read_length(data, position)
                 continue
-            piece = data[position : position + self._missing]
+            piece = data[position : position + self._missing_bytes]
             position += len(piece)
-            self._missing -= len(piece)
+            self._missing_bytes -= len(piece)
             self._pieces.append(piece)
-            if self._missing == 0:
+            if self._missing_bytes == 0:
                 records.append(b"".join(self._pieces))
                 self._pieces = []
-                self._missing = None
+                self._missing_bytes = None
         return records
 
     def _read_length(self, data: bytes, position: int) -> int:
+        """Read a record's length prefix, or the part of it in `data`.  Return the next position."""
         end = data.find(b"\n", position)
         digits = data[position:] if end < 0 else data[position:end]
-        self._length += digits[: _LENGTH_DIGITS_MAX + 1]
-        if not self._length.isdigit() or len(self._length) > _LENGTH_DIGITS_MAX:
-            raise ValueError(f"invalid record length: {self._length[:40]!r}")
+        self._length_digits += digits[: _LENGTH_DIGITS_MAX + 1]
+        if not self._length_digits.isdigit() or len(self._length_digits) > _LENGTH_DIGITS_MAX:
+            raise ValueError(f"invalid record length: {self._length_digits[:40]!r}")
         if end < 0:
             return len(data)
-        self._missing = int(self._length)
-        if self._missing > RECORD_BYTES_MAX:
+        self._missing_bytes = int(self._length_digits)
+        if self._missing_bytes > RECORD_BYTES_MAX:
             raise ValueError(
-                f"a record of {self._missing} bytes exceeds the limit of {RECORD_BYTES_MAX}"
+                f"a record of {self._missing_bytes} bytes exceeds the limit of {RECORD_BYTES_MAX}"
             )
-        self._length = b""
+        self._length_digits = b""
         return end + 1

@@ -1,7 +1,10 @@
-"""What we need of a master's state: its agents, and the frameworks of one name with their tasks.
+"""Parses a master's HTTP endpoints for agents, frameworks, tasks and quotas.
 
-Read while it arrives, and of bounded size: other people's tasks are dropped one by one.  The same
-fields stand in `/state`, `/state-summary` (which has no tasks) and `/tasks`.
+A response is parsed while it arrives, and the tasks of other frameworks are dropped one by one, so
+that memory use stays bounded.  `/state`, `/state-summary` (which has no tasks) and `/tasks` use the
+same fields.
+
+This module also locates a task's sandbox, and summarises the stderr file in it.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from etcdmesos.untrusted_text import printable
 
 @frozen(kw_only=True)
 class ListedTask:
-    """A task that the master lists.  Labels are the task's own, first one of a key wins."""
+    """A task that the master lists.  If a label's key occurs twice, the first value is kept."""
 
     id: str
     agent_id: str
@@ -29,9 +32,9 @@ class ListedTask:
     state: TaskState
     labels: Mapping[str, str]
     user: str = ""
-    """As whom it runs, if that is not the framework's user."""
+    """The account that the task runs as, if that is not the framework's user."""
     amounts: Mapping[str, float] = {}
-    """Its cpus, mem and disk, without those of its executor."""
+    """The task's cpus, mem and disk, without those of its executor."""
 
 
 @frozen(kw_only=True)
@@ -44,16 +47,17 @@ class ListedFramework:
     connected: bool
     webui_url: str = ""
     user: str = ""
-    """As whom its tasks run, if nothing else is said of them."""
+    """The default account for the framework's tasks."""
     uses_agents: bool = False
-    """Whether something of agents is in use for it: it has tasks, also where ACLs hide them."""
+    """Whether the framework uses any resources.  This shows that it has tasks even if ACLs hide
+    them."""
     tasks: tuple[ListedTask, ...]
-    """Not completed: staging to running, and unreachable ones."""
+    """The tasks that have not completed, including unreachable ones."""
     completed: tuple[ListedTask, ...] = ()
-    """Those that ended, as far as the master remembers."""
+    """The completed tasks that the master still remembers."""
 
     def with_tasks(self, tasks: Iterable[ListedTask]) -> ListedFramework:
-        """This one with `tasks`, whatever became of them."""
+        """Return a copy that has all of `tasks` in its `tasks` field, even completed ones."""
         return evolve(self, tasks=tuple(tasks), completed=())
 
 
@@ -63,13 +67,13 @@ class MasterState:
 
     registered_agents: frozenset[str]
     outstanding_agents: int
-    """Agents the master recovered from its registry that have neither come back nor been given
-    up."""
+    """The number of agents that the master recovered from its registry, and that have neither
+    registered again nor been marked unreachable."""
     unreachable_agents: int
     frameworks: tuple[ListedFramework, ...]
-    """Those of the name asked for, completed ones left out."""
+    """The frameworks that have the requested name and have not completed."""
     withheld: Mapping[str, str] = {}
-    """Agents of which the master offers nothing, and why, as people read it."""
+    """For each agent whose resources the master never offers to us, the reason, for display."""
     quota_left: Mapping[str, float] = {}
     """How much our role could still get of the resources for which it has a limit."""
     idle_volumes: tuple[Offer, ...] = ()
@@ -80,43 +84,43 @@ class MasterState:
 
 GPUS = "GPUs"
 """By default, masters keep agents with GPUs for the frameworks that use them."""
-_LISTS = frozenset({"slaves", "frameworks"})
-_OF_FRAMEWORKS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
-_CURRENT, _COMPLETED = ("tasks", "unreachable_tasks"), "completed_tasks"
-_USED = "used_resources"
-_AMOUNTS = ("cpus", "mem", "disk")
+_REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
+_FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
+_CURRENT_TASK_KEYS, _COMPLETED_TASKS_KEY = ("tasks", "unreachable_tasks"), "completed_tasks"
+_USED_RESOURCES_KEY = "used_resources"
+_SCALAR_RESOURCES = ("cpus", "mem", "disk")
 
 
 @define
-class _Framework:
-    """What has come of a framework so far."""
+class _FrameworkBuilder:
+    """Collects the fields and tasks of one framework while they are parsed."""
 
     scalars: dict[str, Any] = field(factory=dict)
     current: list[ListedTask] = field(factory=list)
     completed: list[ListedTask] = field(factory=list)
     uses_agents: bool = False
 
-    def take(self, path: Path, value: Any) -> None:
-        """A piece at `path` within the framework."""
-        if len(path) == 1 and path[0] in _OF_FRAMEWORKS:
+    def add(self, path: Path, value: Any) -> None:
+        """Store `value` if it is needed.  `path` is relative to the framework's JSON object."""
+        if len(path) == 1 and path[0] in _FRAMEWORK_FIELDS:
             self.scalars[str(path[0])] = value
-        elif path[0] == _USED:
-            # A number, or ranges of ports as text.
+        elif path[0] == _USED_RESOURCES_KEY:
+            # The value is a number, or port ranges as text.
             self.uses_agents = self.uses_agents or bool(value)
-        elif path[0] in _CURRENT:
-            self.current.append(_task(value))
-        elif path[0] == _COMPLETED:
-            self.completed.append(_task(value))
+        elif path[0] in _CURRENT_TASK_KEYS:
+            self.current.append(_parse_task(value))
+        elif path[0] == _COMPLETED_TASKS_KEY:
+            self.completed.append(_parse_task(value))
 
-    def listed(self) -> ListedFramework:
-        said = self.scalars
+    def build(self) -> ListedFramework:
+        scalars = self.scalars
         return ListedFramework(
-            id=said["id"],
-            name=said["name"],
-            active=bool(said.get("active")),
-            connected=bool(said.get("connected", said.get("active"))),
-            webui_url=str(said.get("webui_url", "")),
-            user=str(said.get("user", "")),
+            id=scalars["id"],
+            name=scalars["name"],
+            active=bool(scalars.get("active")),
+            connected=bool(scalars.get("connected", scalars.get("active"))),
+            webui_url=str(scalars.get("webui_url", "")),
+            user=str(scalars.get("user", "")),
             uses_agents=self.uses_agents,
             tasks=tuple(self.current),
             completed=tuple(self.completed),
@@ -124,42 +128,41 @@ class _Framework:
 
 
 class StateReading:
-    """Reads `/state` or `/state-summary`: `feed` it the body, then ask for the `result`.
+    """Parses the body of `/state` or `/state-summary`.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no state.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self, framework_name: str, role: str = "*") -> None:
-        """`framework_name`: frameworks of other names are dropped while they are read.  `role` is
-        the one that gets offers."""
+        """Keep only the frameworks called `framework_name`.  `role` is the framework's role."""
         self._name = framework_name
         self._role = role
         self._withheld: dict[str, str] = {}
         # The path of a task is: frameworks, index, tasks, index.
         depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonPieces(opened=self._opened, piece=self._piece, depths=depths)
-        self._lists: set[str] = set()
+        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths=depths)
+        self._lists_seen: set[str] = set()
         self._registered: set[str] = set()
         self._completed: set[str] = set()
         self._recovered = 0
         self._unreachable = 0
-        self._frameworks: dict[int, _Framework] = {}
+        self._frameworks: dict[int, _FrameworkBuilder] = {}
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> MasterState:
-        """The state, once all of the body was fed."""
+        """Return the master's state.  Call this after the last `feed`."""
         self._pieces.finish()
-        if missing := _LISTS - self._lists:
+        if missing := _REQUIRED_LISTS - self._lists_seen:
             raise KeyError(min(missing))
         return MasterState(
             registered_agents=frozenset(self._registered),
             outstanding_agents=self._recovered,
             unreachable_agents=self._unreachable,
             frameworks=tuple(
-                framework.listed()
+                framework.build()
                 for framework in self._frameworks.values()
                 if framework.scalars.get("name") == self._name
             ),
@@ -171,24 +174,26 @@ class StateReading:
             ),
         )
 
-    def _opened(self, path: Path, is_object: bool) -> None:
+    def _on_opened(self, path: Path, is_object: bool) -> None:
+        """Check the type of a JSON container that the parser enters, and start a new framework."""
         match path:
             case () | ("frameworks", int()):
                 if not is_object:
                     raise TypeError(f"{path} is not an object")
-            case (str(name),) if name in _LISTS:
+            case (str(name),) if name in _REQUIRED_LISTS:
                 if is_object:
                     raise TypeError(f"{name} is not a list")
-                self._lists.add(name)
+                self._lists_seen.add(name)
         if path[:1] == ("frameworks",) and len(path) == 2:
-            self._frameworks[int(path[1])] = _Framework()
+            self._frameworks[int(path[1])] = _FrameworkBuilder()
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
+        """Store what is needed from the JSON value at `path`."""
         match path:
             case ("slaves", _):
                 if is_connected(value):
                     self._registered.add(value["id"])
-                    if why := _withheld(value, self._role):
+                    if why := _withheld_reason(value, self._role):
                         self._withheld[value["id"]] = why
             case ("completed_frameworks", _, "id"):
                 self._completed.add(value)
@@ -197,148 +202,165 @@ class StateReading:
             case ("unreachable_slaves",):
                 self._unreachable = int(value)
             case ("frameworks", int(number), *rest):
-                self._take_framework(number, tuple(rest), value)
+                self._add_to_framework(number, tuple(rest), value)
 
-    def _take_framework(self, number: int, path: Path, value: Any) -> None:
-        framework = self._frameworks[number]
-        # Mesos writes the name before the tasks; who does otherwise costs us memory.
+    def _add_to_framework(self, index: int, path: Path, value: Any) -> None:
+        """Add a value to the framework at `index`, unless it is known to have another name."""
+        framework = self._frameworks[index]
+        # Mesos writes the name before the tasks.  Another order would only cost memory.
         if framework.scalars.get("name", self._name) == self._name:
-            framework.take(path, value)
+            framework.add(path, value)
 
 
 class TasksReading:
-    """Reads `/tasks`: `feed` it the body, then ask for the `result`.
+    """Parses the body of `/tasks`.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no such list.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self) -> None:
-        self._pieces = JsonPieces(opened=self._opened, piece=self._piece, depths={})
-        self._is_list = False
-        self._found: dict[str, list[ListedTask]] = {}
+        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths={})
+        self._saw_list = False
+        self._tasks: dict[str, list[ListedTask]] = {}
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> Mapping[str, tuple[ListedTask, ...]]:
-        """The tasks by the id of their framework, once all of the body was fed."""
+        """Return the tasks by framework ID.  Call this after the last `feed`."""
         self._pieces.finish()
-        if not self._is_list:
+        if not self._saw_list:
             raise KeyError("tasks")
-        return {framework: tuple(tasks) for framework, tasks in self._found.items()}
+        return {framework: tuple(tasks) for framework, tasks in self._tasks.items()}
 
-    def _opened(self, path: Path, is_object: bool) -> None:
-        self._is_list = self._is_list or (path == ("tasks",) and not is_object)
+    def _on_opened(self, path: Path, is_object: bool) -> None:
+        self._saw_list = self._saw_list or (path == ("tasks",) and not is_object)
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("tasks",):
-            self._found.setdefault(value["framework_id"], []).append(_task(value))
+            self._tasks.setdefault(value["framework_id"], []).append(_parse_task(value))
 
 
 class QuotaReading:
-    """Reads `/roles`: `feed` it the body, then ask for the `result`: `MasterState.quota_left`.
+    """Parses the body of `/roles` for `MasterState.quota_left`.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no such list.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self, role: str) -> None:
-        """`role` is the one that gets offers."""
+        """Look for the quota of `role`, which is the role that gets offers."""
         self._role = role
-        self._pieces = JsonPieces(opened=lambda _path, _is: None, piece=self._piece, depths={})
-        self._left: dict[str, float] = {}
+        self._pieces = JsonPieces(
+            opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
+        )
+        self._quota_left: dict[str, float] = {}
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> Mapping[str, float]:
-        """What is left, once all of the body was fed."""
+        """Return the role's remaining quota by resource name.  Call this after the last `feed`."""
         self._pieces.finish()
-        return self._left
+        return self._quota_left
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("roles",) and value["name"] == self._role:
             quota = value.get("quota", {})
             limit, used = quota.get("limit", {}), quota.get("consumed", {})
-            self._left = {name: limit[name] - used.get(name, 0.0) for name in limit}
+            self._quota_left = {name: limit[name] - used.get(name, 0.0) for name in limit}
 
 
 @frozen(kw_only=True)
 class Labelled:
-    """A framework some of whose tasks have a certain label."""
+    """A framework that `LabelledFrameworks` found by a task's label, or by its name."""
 
     name: str
     value: str
-    """What the label says; "" where only the framework's name was asked for."""
+    """The label's value, or "" if only the framework's name matched."""
     webui_url: str
 
 
 class LabelledFrameworks:
-    """Reads `/state`: `feed` it the body, then ask for the `result`.
+    """Searches the body of `/state` for frameworks.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no state.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
-    def __init__(self, label: str, beginning: str) -> None:
-        """Those with tasks that have this label, running or not, and those whose names begin so."""
-        self._label, self._beginning = label, beginning
+    def __init__(self, label: str, name_prefix: str) -> None:
+        """Match frameworks by `name_prefix`, or by a current or completed task with `label`."""
+        self._label, self._name_prefix = label, name_prefix
         depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonPieces(opened=self._opened, piece=self._piece, depths=depths)
-        self._is_state = False
+        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths=depths)
+        self._saw_frameworks = False
         self._names: dict[int, str] = {}
         self._urls: dict[int, str] = {}
-        self._values: dict[int, str] = {}
+        self._label_values: dict[int, str] = {}
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> tuple[Labelled, ...]:
-        """By name, once all of the body was fed."""
+        """Return the matching frameworks, sorted by name.  Call this after the last `feed`."""
         self._pieces.finish()
-        if not self._is_state:
+        if not self._saw_frameworks:
             raise KeyError("frameworks")
-        found = [
-            Labelled(name=name, value=self._values.get(at, ""), webui_url=self._urls.get(at, ""))
-            for at, name in self._names.items()
-            if at in self._values or name.startswith(self._beginning)
+        matches = [
+            Labelled(
+                name=name,
+                value=self._label_values.get(index, ""),
+                webui_url=self._urls.get(index, ""),
+            )
+            for index, name in self._names.items()
+            if index in self._label_values or name.startswith(self._name_prefix)
         ]
-        return tuple(sorted(found, key=lambda one: one.name))
+        return tuple(sorted(matches, key=lambda framework: framework.name))
 
-    def _opened(self, path: Path, is_object: bool) -> None:
-        self._is_state = self._is_state or (path == ("frameworks",) and not is_object)
+    def _on_opened(self, path: Path, is_object: bool) -> None:
+        self._saw_frameworks = self._saw_frameworks or (path == ("frameworks",) and not is_object)
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
+        """Store a framework's name or URL, or the label's value from one of its tasks."""
         match path:
-            case ("frameworks", int(at), "name"):
-                self._names[at] = str(value)
-            case ("frameworks", int(at), "webui_url"):
-                self._urls[at] = str(value)
-            case ("frameworks", int(at), str(kind), _) if kind in (*_CURRENT, _COMPLETED):
-                if self._label in (labels := _task(value).labels):
-                    self._values[at] = labels[self._label]
+            case ("frameworks", int(index), "name"):
+                self._names[index] = str(value)
+            case ("frameworks", int(index), "webui_url"):
+                self._urls[index] = str(value)
+            case ("frameworks", int(index), str(key), _) if key in (
+                *_CURRENT_TASK_KEYS,
+                _COMPLETED_TASKS_KEY,
+            ):
+                if self._label in (labels := _parse_task(value).labels):
+                    self._label_values[index] = labels[self._label]
 
 
 def is_connected(agent: Mapping[str, Any]) -> bool:
-    """Whether the master still hears of it.  One that operators drain or deactivate is not active
-    either, and its tasks run on."""
+    """Return whether the agent is connected to the master.
+
+    An agent that an operator has drained or deactivated is not `active`, but it is still connected
+    and its tasks keep running.
+    """
     return bool(agent.get("active", True) or agent.get("deactivated"))
 
 
-def _withheld(agent: Mapping[str, Any], role: str) -> str:
-    """Why nothing of that agent is offered to `role`, whatever is free there; "" if it is."""
+def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
+    """Return why even the agent's free resources are not offered to `role`, or "" if they are."""
     if agent.get("deactivated"):
         return "deactivation"
     if agent.get("resources", {}).get("gpus"):
         return GPUS
-    others = agent.get("reserved_resources", {})
-    ours = any(is_offered(role, other) for other in others)
-    taken = others and not (ours or agent.get("unreserved_resources", {}).get("cpus"))
-    return f"reservations for {', '.join(sorted(others))}" if taken else ""
+    reserved_roles = agent.get("reserved_resources", {})
+    has_own_reservation = any(is_offered(role, reserved_role) for reserved_role in reserved_roles)
+    all_reserved = reserved_roles and not (
+        has_own_reservation or agent.get("unreserved_resources", {}).get("cpus")
+    )
+    return f"reservations for {', '.join(sorted(reserved_roles))}" if all_reserved else ""
 
 
-def _task(listed: Mapping[str, Any]) -> ListedTask:
+def _parse_task(listed: Mapping[str, Any]) -> ListedTask:
+    """Parse a task from `/state` or `/tasks`."""
     return ListedTask(
         id=listed["id"],
         agent_id=listed.get("slave_id", ""),
@@ -351,113 +373,116 @@ def _task(listed: Mapping[str, Any]) -> ListedTask:
         amounts={
             name: float(amount)
             for name, amount in listed.get("resources", {}).items()
-            if name in _AMOUNTS
+            if name in _SCALAR_RESOURCES
         },
     )
 
 
-# What a task left in its sandbox, as its agent shows it: where that is, and what of it people need
-# to read.
+# A task's sandbox, and the stderr file in it
 
 
-MOST_WORDS = 600
-"""Characters: a few lines, which stand in the middle of a sentence."""
-_LINES = 3
+MAX_SUMMARY_CHARACTERS = 600
+"""The summary of a stderr file is short, because it is quoted in the middle of a sentence."""
+_SUMMARY_LINES = 3
 
-_OF_THE_FETCHER = re.compile(r"([IWEF])\d{4,8} [\d:.]+ +\d+ [\w.:]+\] (.*)")
-"""Mesos' own programs write to a task's stderr, too."""
-_OF_THE_EXECUTOR = re.compile(
+_MESOS_LOG_LINE = re.compile(r"([IWEF])\d{4,8} [\d:.]+ +\d+ [\w.:]+\] (.*)")
+"""Mesos' own programs, such as the fetcher, also write to a task's stderr."""
+_EXECUTOR_LOG_LINE = re.compile(
     r'at=\S+ level=\S+ where=\S+ (?:.*?\b(?:what|why|reason)=)?(?:"((?:[^"\\]|\\.)*)"|(.*))'
 )
 
 
 def sandbox_of(framework_id: str, executor_id: str) -> str:
-    """The path by which an agent shows an executor's sandbox, wherever it is, also when the
-    executor has ended."""
+    """Return the virtual path under which an agent serves an executor's sandbox.
+
+    The path does not depend on the work directory, and still works after the executor has exited.
+    """
     return f"/frameworks/{framework_id}/executors/{executor_id}/runs/latest"
 
 
 def last_words(stderr: str) -> str:
-    """Why a program ended, by the end of what it wrote: its last lines as one; "" if it wrote none.
+    """Return the last distinct messages in `stderr` as one line, to show why a program exited.
 
-    Left out is what Mesos says of programs that it fetched.
+    Mesos' informational lines about fetched files are skipped.  The result is "" if nothing
+    remains.
     """
-    told: list[str] = []
+    messages: list[str] = []
     for line in reversed(stderr.splitlines()):
-        said = _said(line.strip())
-        if said and said not in told:
-            told.insert(0, said)
-        if len(told) == _LINES:
+        message = _log_message(line.strip())
+        if message and message not in messages:
+            messages.insert(0, message)
+        if len(messages) == _SUMMARY_LINES:
             break
-    text = "; ".join(told)
-    return text if len(text) <= MOST_WORDS else f"…{text[1 - MOST_WORDS :]}"
+    text = "; ".join(messages)
+    return text if len(text) <= MAX_SUMMARY_CHARACTERS else f"…{text[1 - MAX_SUMMARY_CHARACTERS :]}"
 
 
-def _said(line: str) -> str:
-    if found := _OF_THE_FETCHER.match(line):
-        return "" if found[1] == "I" else printable(found[2])
-    if found := _OF_THE_EXECUTOR.match(line):
-        return printable((found[1] or found[2] or "").replace('\\"', '"'))
+def _log_message(line: str) -> str:
+    """Return the printable message in a line of stderr, or "" for an INFO line from Mesos."""
+    if match := _MESOS_LOG_LINE.match(line):
+        return "" if match[1] == "I" else printable(match[2])
+    if match := _EXECUTOR_LOG_LINE.match(line):
+        return printable((match[1] or match[2] or "").replace('\\"', '"'))
     return printable(line)
 
 
 class AgentReading:
-    """Reads a master's `/slaves` for where one agent listens: `feed` it the body, then ask for the
-    `result`, host:port, or "" if the agent is not there.
+    """Parses a master's `/slaves` for one agent's address.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no such list.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self, agent_id: str, *, by_name: bool = False) -> None:
-        """`by_name`: its host's name is wanted, and not the address that it listens on."""
+        """Look for `agent_id`.  With `by_name`, use its host name instead of its IP address."""
         self._agent_id = agent_id
         self._by_name = by_name
-        self._pieces = JsonPieces(opened=self._opened, piece=self._piece, depths={})
-        self._is_list = False
-        self._found = ""
+        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths={})
+        self._saw_list = False
+        self._address = ""
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> str:
-        """Where it listens, once all of the body was fed."""
+        """Return the agent's host:port, or "" if it is not listed or not connected."""
         self._pieces.finish()
-        if not self._is_list:
+        if not self._saw_list:
             raise KeyError("slaves")
-        return self._found
+        return self._address
 
-    def _opened(self, path: Path, is_object: bool) -> None:
-        self._is_list = self._is_list or (path == ("slaves",) and not is_object)
+    def _on_opened(self, path: Path, is_object: bool) -> None:
+        self._saw_list = self._saw_list or (path == ("slaves",) and not is_object)
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("slaves",) and value["id"] == self._agent_id and is_connected(value):
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
             host = value.get("hostname") if self._by_name else ""
-            self._found = f"{host or address}:{port}"
+            self._address = f"{host or address}:{port}"
 
 
 class CapabilitiesReading:
-    """Reads a master's `/slaves` for one agent's capabilities: `feed` it the body, then ask for the
-    `result`, which is empty if the agent is not listed.
+    """Parses a master's `/slaves` for one agent's capabilities.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no such list.
+    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self, agent_id: str) -> None:
         self._agent_id = agent_id
-        self._pieces = JsonPieces(opened=lambda _path, _is: None, piece=self._piece, depths={})
-        self._found: frozenset[str] = frozenset()
+        self._pieces = JsonPieces(
+            opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
+        )
+        self._capabilities: frozenset[str] = frozenset()
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
     def result(self) -> frozenset[str]:
-        """The capabilities, once all of the body was fed."""
+        """Return the agent's capabilities, or an empty set if it is not listed."""
         self._pieces.finish()
-        return self._found
+        return self._capabilities
 
-    def _piece(self, path: Path, value: Any) -> None:
+    def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("slaves",) and value["id"] == self._agent_id:
-            self._found = frozenset(value.get("capabilities", ()))
+            self._capabilities = frozenset(value.get("capabilities", ()))

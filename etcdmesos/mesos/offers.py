@@ -1,4 +1,4 @@
-"""An offer of one agent's resources, as the master sends it."""
+"""Data types for offers, inverse offers and the master's maintenance schedule."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ from etcdmesos.mesos.resources import Json, Resource
 
 @frozen(kw_only=True)
 class Unavailability:
-    """When the agent's machine is down for maintenance, in Unix seconds; for ever if no end was
-    given."""
+    """The period in which an agent's machine is down for maintenance.
+
+    The times are Unix times.  `end` is infinite if the operator gave no duration.
+    """
 
     start: float
     end: float
@@ -31,7 +33,7 @@ class Unavailability:
 
 @frozen(kw_only=True)
 class InverseOffer:
-    """Mesos asks that all of ours leaves an agent before its machine goes down."""
+    """A request from Mesos to move all our tasks off an agent before its machine goes down."""
 
     id: str
     agent_id: str
@@ -39,8 +41,10 @@ class InverseOffer:
 
     @classmethod
     def from_json(cls, data: Json) -> InverseOffer:
-        """From the v1 API's InverseOffer.  Raises KeyError, TypeError or ValueError on anything
-        else, and where it asks for no agent in particular."""
+        """Parse an InverseOffer of the v1 API.
+
+        Raises KeyError, TypeError or ValueError if it is invalid or names no agent.
+        """
         return cls(
             id=str(data["id"]["value"]),
             agent_id=str(data["agent_id"]["value"]),
@@ -50,8 +54,11 @@ class InverseOffer:
 
 @frozen(kw_only=True)
 class Offer:
-    """One offer.  `attributes` are the agent's, as text, the first of each name; `region` and
-    `zone` are those of its fault domain, "" if it names none."""
+    """An offer of one agent's resources.
+
+    `attributes` has the agent's attributes as text.  `region` and `zone` are those of its fault
+    domain, or "" if it has none.
+    """
 
     id: str
     agent_id: str
@@ -62,11 +69,11 @@ class Offer:
     region: str = ""
     zone: str = ""
     unavailability: Unavailability | None = None
-    """None: no maintenance is scheduled."""
+    """This is None if no maintenance is scheduled."""
 
     @classmethod
     def from_json(cls, data: Json) -> Offer:
-        """From the v1 API's Offer.  Raises KeyError, TypeError or ValueError on anything else."""
+        """Parse an Offer of the v1 API.  Raises KeyError, TypeError or ValueError if invalid."""
         hostname = str(data["hostname"])
         domain = data.get("domain", {}).get("fault_domain", {})
         window = data.get("unavailability")
@@ -77,9 +84,9 @@ class Offer:
             address=str(data.get("url", {}).get("address", {}).get("ip") or hostname),
             resources=tuple(Resource.from_json(r) for r in data.get("resources", [])),
             attributes={
-                # Of one name twice, Marathon reads the first.
-                a["name"]: _attribute_text(a)
-                for a in reversed(data.get("attributes", []))
+                # If a name occurs twice, the first value wins, as in Marathon.
+                attribute["name"]: _attribute_text(attribute)
+                for attribute in reversed(data.get("attributes", []))
             },
             region=domain.get("region", {}).get("name", ""),
             zone=domain.get("zone", {}).get("name", ""),
@@ -88,8 +95,11 @@ class Offer:
 
 
 def _attribute_text(attribute: Mapping[str, Any]) -> str:
-    """An attribute's value as Marathon's constraints read it, which is how Mesos writes it: text,
-    a number with at most three decimals, ranges `[1-2,5-9]` or a set `{a,b}`, both sorted."""
+    """Format an attribute's value as Mesos writes it, and as Marathon's constraints read it.
+
+    The result is text, a number with at most three decimals, sorted ranges such as `[1-2,5-9]`, or
+    a sorted set such as `{a,b}`.
+    """
     kind = attribute.get("type")
     if kind == "SCALAR":
         return f"{float(attribute['scalar']['value']):.3f}".rstrip("0").rstrip(".")
@@ -102,44 +112,47 @@ def _attribute_text(attribute: Mapping[str, Any]) -> str:
     return str(attribute.get("text", {}).get("value", ""))
 
 
-# The maintenance schedule of a master: which machines go down, and when
+# The master's maintenance schedule
 
-_MOST = 64 * 1024 * 1024
-"""Bytes; a hundred thousand machines take some ten millions."""
+_MAX_SCHEDULE_BYTES = 64 * 1024 * 1024
+"""A schedule of a hundred thousand machines has some ten million bytes."""
 
 
 @frozen(kw_only=True)
 class MachineWindow:
-    """One machine of the schedule.  Operators name it by host name, address or both."""
+    """The maintenance window of one machine, which is identified by host name, IP or both."""
 
     hostname: str = ""
     ip: str = ""
     window: Unavailability
 
     def is_of(self, hostname: str, address: str) -> bool:
-        """Whether an agent that calls itself so runs on it.  Mesos compares host names likewise."""
-        by_name = not self.hostname or self.hostname.lower() == hostname.lower()
-        by_address = not self.ip or self.ip == address
-        return bool(self.hostname or self.ip) and by_name and by_address
+        """Return whether the agent with this host name and address runs on this machine.
+
+        Host names are compared case-insensitively, as in Mesos.
+        """
+        name_matches = not self.hostname or self.hostname.lower() == hostname.lower()
+        address_matches = not self.ip or self.ip == address
+        return bool(self.hostname or self.ip) and name_matches and address_matches
 
 
 class ScheduleReading:
-    """Reads `/maintenance/schedule`: `feed` it the body, then ask for the `result`.
+    """Parses the body of `/maintenance/schedule`.  Call `feed`, and then `result`.
 
-    Both raise KeyError, TypeError or ValueError when the body is no schedule.
+    Both raise KeyError, TypeError or ValueError if the body is not a schedule.
     """
 
     def __init__(self) -> None:
         self._body = bytearray()
 
     def feed(self, data: bytes) -> None:
-        """Take in the next bytes of the body."""
+        """Buffer the next bytes of the body."""
         self._body += data
-        if len(self._body) > _MOST:
-            raise ValueError(f"the schedule is larger than {_MOST} bytes")
+        if len(self._body) > _MAX_SCHEDULE_BYTES:
+            raise ValueError(f"the schedule is larger than {_MAX_SCHEDULE_BYTES} bytes")
 
     def result(self) -> tuple[MachineWindow, ...]:
-        """The machines on it, once all of the body was fed."""
+        """Return the maintenance window of each machine.  Call this after the last `feed`."""
         schedule: Any = json_text.loads(bytes(self._body))
         if not isinstance(schedule, dict):
             raise TypeError("the schedule is not an object")

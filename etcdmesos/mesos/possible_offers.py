@@ -1,6 +1,7 @@
 """Works out from a master's endpoints what it could offer to a framework that has not subscribed.
 
-Each reading takes the body in `feed`, and raises KeyError, TypeError or ValueError if it is wrong.
+Each parser takes the response body in `feed`, and then returns its `result`.  It raises KeyError,
+TypeError or ValueError if the body is invalid.
 """
 
 from __future__ import annotations
@@ -32,7 +33,9 @@ class OffersReading:
 
     def __init__(self, role: str) -> None:
         self._role = role
-        self._pieces = JsonPieces(opened=lambda _path, _is: None, piece=self._piece, depths={})
+        self._pieces = JsonPieces(
+            opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
+        )
         self._offers: list[Offer] = []
 
     def feed(self, data: bytes) -> None:
@@ -42,13 +45,13 @@ class OffersReading:
         self._pieces.finish()
         return tuple(self._offers)
 
-    def _piece(self, path: Path, agent: Any) -> None:
+    def _on_piece(self, path: Path, agent: Any) -> None:
         if path[:1] == ("slaves",) and is_connected(agent):
             self._offers.append(possible_offer(agent, self._role))
 
 
 def possible_offer(agent: Json, role: str) -> Offer:
-    """Return all that is free for `role` on an agent of `/slaves`."""
+    """Return an offer of all resources that are free for `role` on an agent from `/slaves`."""
     offer = Offer.from_json(
         {
             "id": {"value": agent["id"]},
@@ -56,10 +59,10 @@ def possible_offer(agent: Json, role: str) -> Offer:
             "hostname": agent["hostname"],
             "url": {"address": {"ip": agent["pid"].rpartition("@")[2].rpartition(":")[0]}},
             "domain": agent.get("domain", {}),
-            "attributes": [_attribute(*item) for item in agent.get("attributes", {}).items()],
+            "attributes": [_attribute_json(*item) for item in agent.get("attributes", {}).items()],
         }
     )
-    return evolve(offer, resources=_free(agent, role))
+    return evolve(offer, resources=_free_resources(agent, role))
 
 
 def only_volumes(offers: Iterable[Offer]) -> tuple[Offer, ...]:
@@ -71,34 +74,43 @@ def only_volumes(offers: Iterable[Offer]) -> tuple[Offer, ...]:
     )
 
 
-def _attribute(name: str, value: str | float) -> Json:
+def _attribute_json(name: str, value: str | float) -> Json:
+    """Convert an attribute from the format of `/slaves` to that of the v1 API."""
     if isinstance(value, str):  # only ranges have spaces, which constraints do not expect
         return {"name": name, "text": {"value": value.replace(", ", ",")}}
     return {"name": name, "type": "SCALAR", "scalar": {"value": value}}
 
 
-def _free(agent: Json, role: str) -> tuple[Resource, ...]:
-    resources = _resources(agent["unreserved_resources_full"])
+def _free_resources(agent: Json, role: str) -> tuple[Resource, ...]:
+    """Return the agent's unused resources that are unreserved, or reserved for use by `role`."""
+    resources = _parse_resources(agent["unreserved_resources_full"])
     for owner, reserved in agent["reserved_resources_full"].items():
         if is_offered(role, owner):
-            resources += _resources(reserved)
-    used = _resources(agent["used_resources_full"])
+            resources += _parse_resources(reserved)
+    used = _parse_resources(agent["used_resources_full"])
     used_ports = [span for resource in used if resource.name == "ports" for span in resource.ranges]
     return tuple(
-        evolve(resource, ranges=_without(resource.ranges, used_ports))
+        evolve(resource, ranges=_subtract_ports(resource.ranges, used_ports))
         for resource in subtract_scalars(resources, used)
     )
 
 
-def _resources(listed: Iterable[Json]) -> list[Resource]:
-    """A resource in use also names its allocation, which would make it differ from the total."""
+def _parse_resources(listed: Iterable[Json]) -> list[Resource]:
+    """Parse resources without their `allocation_info`.
+
+    Only a resource in use has that field, so it would not match the same resource in the agent's
+    total.
+    """
     return [
         Resource.from_json({key: data[key] for key in data if key != "allocation_info"})
         for data in listed
     ]
 
 
-def _without(ranges: tuple[PortRange, ...], used: Iterable[PortRange]) -> tuple[PortRange, ...]:
+def _subtract_ports(
+    ranges: tuple[PortRange, ...], used: Iterable[PortRange]
+) -> tuple[PortRange, ...]:
+    """Return `ranges` without the `used` ports."""
     for gap in used:
         below = [PortRange(span.begin, min(span.end, gap.begin - 1)) for span in ranges]
         above = [PortRange(max(span.begin, gap.end + 1), span.end) for span in ranges]
@@ -118,11 +130,12 @@ class MasterPolicy:
         return not self.roles or role in ("*", *self.roles)
 
     def is_remote(self, agent: Offer) -> bool:
+        """Return whether the agent is in a different region than the master."""
         return bool(self.region) and agent.region not in ("", self.region)
 
 
 class PolicyReading:
-    """Reads `/flags`."""
+    """Parses the body of a master's `/flags`."""
 
     def __init__(self) -> None:
         self._body = bytearray()

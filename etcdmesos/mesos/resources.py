@@ -1,7 +1,7 @@
-"""Resources as Mesos offers them: scalars, port ranges and volumes, each with its role.
+"""Arithmetic on the resources that Mesos offers: scalars, port ranges, reservations and volumes.
 
-Pure arithmetic: what an offer holds and which part of it a task takes.  Who gets what is decided in
-`etcdmesos.cluster.placement.places`.
+These functions compute what an offer holds, and which part of it a task takes.
+`etcdmesos.cluster.placement.places` decides which member gets which offer.
 """
 
 from __future__ import annotations
@@ -25,16 +25,17 @@ class PortRange:
         return max(0, self.end - self.begin + 1)
 
 
-def _plain(resource: Resource) -> bool:
+def _is_plain(resource: Resource) -> bool:
+    """Return whether any task may use `resource`.  See `Resource.plain`."""
     tags = resource.tags
     if "revocable" in tags or "disk" in tags:
         return False
     labels = tags.get("reservation", {}).get("labels", {}).get("labels", ())
-    return not any(label["key"] == OWNER for label in labels)
+    return not any(label["key"] == MEMBER_LABEL for label in labels)
 
 
-OWNER = "etcd-mesos/member"
-"""The label of what is reserved for one member."""
+MEMBER_LABEL = "etcd-mesos/member"
+"""The key of the label that marks a reservation for one member."""
 
 
 @frozen(kw_only=True)
@@ -50,9 +51,9 @@ class Resource:
     amount: float = 0.0
     ranges: tuple[PortRange, ...] = ()
     tags: Json
-    plain: bool = field(default=Factory(_plain, takes_self=True), repr=False)
-    """Whether a task may take of it that has no claim to it: not of volumes, disks of their own,
-    revocable resources, and what is reserved for one member."""
+    plain: bool = field(default=Factory(_is_plain, takes_self=True), repr=False)
+    """Whether any of our tasks may use it.  This is False for volumes, separate disks, revocable
+    resources, and resources that are reserved for one member."""
 
     @classmethod
     def from_json(cls, data: Json) -> Resource:
@@ -80,15 +81,16 @@ class Resource:
 
 
 def total(resources: Iterable[Resource], name: str) -> float:
-    """The sum of the plain scalars called `name`, whatever their roles."""
+    """Return the sum of the scalars called `name` that any task may use, across all roles."""
     return sum(r.amount for r in resources if r.name == name and r.plain)
 
 
 @frozen
 class Sums:
-    """What several resources hold together, as far as a task may take it.
+    """The totals of the resources that any task may use.
 
-    Scalars in thousandths, which is what Mesos keeps of them; ports without port 0.
+    Scalars are in thousandths, which is the precision of Mesos.  `ports` is a count that excludes
+    port 0.
     """
 
     cpus: int = 0
@@ -98,46 +100,46 @@ class Sums:
 
 
 def sums(resources: Iterable[Resource]) -> Sums:
-    """The sums of the plain resources, whatever their roles."""
-    held = {"cpus": 0, "mem": 0, "disk": 0}
+    """Return the totals of the resources that any task may use, across all roles."""
+    thousandths = {"cpus": 0, "mem": 0, "disk": 0}
     ranges: list[PortRange] = []
     for resource in resources:
         if not resource.plain:
             continue
-        if resource.name in held:
-            held[resource.name] += round(resource.amount * 1000)
+        if resource.name in thousandths:
+            thousandths[resource.name] += round(resource.amount * 1000)
         elif resource.name == "ports":
             ranges += resource.ranges
-    return Sums(held["cpus"], held["mem"], held["disk"], _count_ports(ranges))
+    return Sums(thousandths["cpus"], thousandths["mem"], thousandths["disk"], _count_ports(ranges))
 
 
 def _count_ports(ranges: list[PortRange]) -> int:
-    """How many different ports `ranges` hold, port 0 apart; they may overlap."""
-    count, last = 0, 0
-    for rng in sorted(ranges, key=_begin) if len(ranges) > 1 else ranges:
-        count += max(0, rng.end - max(last, rng.begin - 1))
-        last = max(last, rng.end)
+    """Return the number of distinct ports other than 0 in `ranges`, which may overlap."""
+    count, highest_counted = 0, 0
+    for span in sorted(ranges, key=_begin) if len(ranges) > 1 else ranges:
+        count += max(0, span.end - max(highest_counted, span.begin - 1))
+        highest_counted = max(highest_counted, span.end)
     return count
 
 
-def _begin(rng: PortRange) -> int:
-    return rng.begin
+def _begin(span: PortRange) -> int:
+    return span.begin
 
 
 def port_ranges(resources: Iterable[Resource]) -> tuple[PortRange, ...]:
-    """All offered port ranges, sorted; they need be neither contiguous nor of one role."""
-    ranges = [rng for r in resources if r.name == "ports" and r.plain for rng in r.ranges]
-    return tuple(sorted(ranges, key=lambda rng: (rng.begin, rng.end)))
+    """Return the sorted port ranges that any task may use.  They may have gaps, and mix roles."""
+    ranges = [span for r in resources if r.name == "ports" and r.plain for span in r.ranges]
+    return tuple(sorted(ranges, key=lambda span: (span.begin, span.end)))
 
 
 def lowest_ports(resources: Iterable[Resource], count: int) -> tuple[int, ...]:
-    """The `count` lowest offered ports; fewer when the offer holds fewer.
+    """Return the `count` lowest offered ports, or fewer if there are not enough.
 
-    Never port 0, which agents may offer and which means "any" to whoever listens on it.
+    Port 0 is skipped.  An agent may offer it, but to a listening socket it means "any port".
     """
     ports: list[int] = []
-    for rng in port_ranges(resources):
-        for port in range(max(1, rng.begin), rng.end + 1):
+    for span in port_ranges(resources):
+        for port in range(max(1, span.begin), span.end + 1):
             if len(ports) == count:
                 return tuple(ports)
             if port not in ports:
@@ -146,30 +148,31 @@ def lowest_ports(resources: Iterable[Resource], count: int) -> tuple[int, ...]:
 
 
 def without_ports(resources: Iterable[Resource], ports: Collection[int]) -> tuple[Resource, ...]:
-    """`resources` as if `ports` were not offered."""
-    left: list[Resource] = []
+    """Return `resources` with `ports` removed from their ranges."""
+    remaining: list[Resource] = []
     for resource in resources:
         ranges = resource.ranges
         for port in ports:
-            ranges = tuple(part for rng in ranges for part in _split(rng, port))
+            ranges = tuple(part for span in ranges for part in _remove_port(span, port))
         if ranges is resource.ranges:
-            left.append(resource)
+            remaining.append(resource)
         elif ranges:
-            left.append(evolve(resource, ranges=ranges))
-    return tuple(left)
+            remaining.append(evolve(resource, ranges=ranges))
+    return tuple(remaining)
 
 
-def _split(rng: PortRange, port: int) -> list[PortRange]:
-    if not rng.begin <= port <= rng.end:
-        return [rng]
-    parts = [PortRange(rng.begin, port - 1), PortRange(port + 1, rng.end)]
+def _remove_port(span: PortRange, port: int) -> list[PortRange]:
+    """Return the parts of `span` that remain when `port` is removed."""
+    if not span.begin <= port <= span.end:
+        return [span]
+    parts = [PortRange(span.begin, port - 1), PortRange(port + 1, span.end)]
     return [part for part in parts if part.begin <= part.end]
 
 
 def take_scalar(resources: Iterable[Resource], name: str, amount: float) -> tuple[Resource, ...]:
-    """`amount` of the scalar `name`, from as many of `resources` as it needs, reserved ones first.
+    """Return parts of `resources` that add up to `amount` of the scalar `name`.
 
-    Raises ValueError when they hold less.
+    Reserved resources are used first.  Raises ValueError if there is not enough.
     """
     missing = amount
     taken: list[Resource] = []
@@ -187,17 +190,20 @@ def take_scalar(resources: Iterable[Resource], name: str, amount: float) -> tupl
 
 
 def take_ports(resources: Iterable[Resource], ports: Iterable[int]) -> tuple[Resource, ...]:
-    """Exactly `ports`, each from the resource that offers it.  Raises ValueError if none does."""
+    """Return exactly `ports`, each as a part of the resource that offers it.
+
+    Raises ValueError if a port is not offered.
+    """
     taken: list[Resource] = []
     wanted = sorted(set(ports))
     for resource in resources:
         if resource.name != "ports" or not resource.plain:
             continue
-        here = [p for p in wanted if any(r.begin <= p <= r.end for r in resource.ranges)]
-        if here:
-            ranges = tuple(PortRange(p, p) for p in here)
+        offered = [p for p in wanted if any(r.begin <= p <= r.end for r in resource.ranges)]
+        if offered:
+            ranges = tuple(PortRange(p, p) for p in offered)
             taken.append(evolve(resource, ranges=ranges))
-            wanted = [p for p in wanted if p not in here]
+            wanted = [p for p in wanted if p not in offered]
     if wanted:
         raise ValueError(f"ports {', '.join(map(str, wanted))} are not offered")
     return tuple(taken)
@@ -206,30 +212,30 @@ def take_ports(resources: Iterable[Resource], ports: Iterable[int]) -> tuple[Res
 def subtract_scalars(
     resources: Iterable[Resource], taken: Iterable[Resource]
 ) -> tuple[Resource, ...]:
-    """What is left of the scalars of `resources` once `taken` (a part of them) is gone."""
-    left = list(resources)
+    """Return `resources` with the scalar amounts in `taken` subtracted."""
+    remaining = list(resources)
     for part in taken:
-        for index, resource in enumerate(left):
-            same = resource.name == part.name and resource.tags == part.tags
-            if same and not resource.ranges and resource.amount >= part.amount:
+        for index, resource in enumerate(remaining):
+            same_kind = resource.name == part.name and resource.tags == part.tags
+            if same_kind and not resource.ranges and resource.amount >= part.amount:
                 rest = round(resource.amount - part.amount, 3)
-                left[index] = evolve(resource, amount=rest)
+                remaining[index] = evolve(resource, amount=rest)
                 break
-    return tuple(left)
+    return tuple(remaining)
 
 
-# Reservations and persistent volumes of one member.  Mesos offers what is reserved to every
-# framework of the role; the labels of a reservation say whose it is, and nobody else takes it.  All
-# of this is in the format of frameworks without the capability RESERVATION_REFINEMENT.
+# Reservations and persistent volumes of one member.  Mesos offers a reservation to every framework
+# of the role, so its labels name the member that owns it, and no other member uses it.  The JSON is
+# in the format for frameworks without the RESERVATION_REFINEMENT capability.
 
-PREFIX = OWNER.removesuffix("member")
+PREFIX = MEMBER_LABEL.removesuffix("member")
 CONTAINER_PATH = "volume"
-"""Where a volume is, seen from the sandbox."""
+"""The path at which a volume is mounted, relative to the sandbox."""
 
 
 @frozen(kw_only=True)
 class Claim:
-    """For whom something is reserved."""
+    """Identifies the member for which a resource is reserved."""
 
     framework_id: str
     cluster: str
@@ -237,35 +243,40 @@ class Claim:
 
     @property
     def volume_id(self) -> str:
-        """Of the member's volume; no other one ever has it."""
+        """Return the ID of the member's volume, which no other volume ever has."""
         return f"{self.member}.{self.framework_id}"
 
     def to_json(self) -> dict[str, Any]:
-        """As labels."""
-        texts = {"framework": self.framework_id, "cluster": self.cluster, "member": self.member}
-        return {"labels": [{"key": PREFIX + key, "value": text} for key, text in texts.items()]}
+        """Return the claim as the labels of a reservation."""
+        values = {"framework": self.framework_id, "cluster": self.cluster, "member": self.member}
+        return {"labels": [{"key": PREFIX + key, "value": value} for key, value in values.items()]}
 
 
 def is_offered(role: str, reserved_for: str) -> bool:
-    """Whether `role` is offered what is reserved for that one: if it is the same, or below it."""
+    """Return whether Mesos offers resources that are reserved for `reserved_for` to `role`.
+
+    It does so if `role` is the same role, or a descendant of it.
+    """
     return f"{role}/".startswith(f"{reserved_for}/")
 
 
 def claim_of(resource: Resource) -> Claim | None:
-    """For which member `resource` is reserved; None if it is for none."""
+    """Return the claim of the member for which `resource` is reserved, or None."""
     labels = resource.tags.get("reservation", {}).get("labels", {}).get("labels", [])
-    texts = {label["key"].removeprefix(PREFIX): label.get("value", "") for label in labels}
-    if not {"framework", "cluster", "member"} <= texts.keys():
+    values = {label["key"].removeprefix(PREFIX): label.get("value", "") for label in labels}
+    if not {"framework", "cluster", "member"} <= values.keys():
         return None
-    return Claim(framework_id=texts["framework"], cluster=texts["cluster"], member=texts["member"])
+    return Claim(
+        framework_id=values["framework"], cluster=values["cluster"], member=values["member"]
+    )
 
 
 def reserved(
     resources: Iterable[Resource], claim: Claim, role: str, principal: str
 ) -> tuple[Resource, ...]:
-    """`resources` reserved for `claim`; as they are if they belong to the role already."""
-    by = {"principal": principal} if principal else {}
-    reservation = {**by, "labels": claim.to_json()}
+    """Return `resources` as reserved for `claim`.  Those that already have a role are unchanged."""
+    principal_field = {"principal": principal} if principal else {}
+    reservation = {**principal_field, "labels": claim.to_json()}
     return tuple(
         evolve(resource, tags={**resource.tags, "role": role, "reservation": reservation})
         if resource.tags.get("role", "*") == "*"
@@ -275,64 +286,77 @@ def reserved(
 
 
 def volume_id(resource: Resource) -> str:
-    """The id of the persistent volume that `resource` is; "" if it is none."""
+    """Return the ID of the persistent volume `resource`, or "" if it is not a volume."""
     persistence: Mapping[str, Any] = resource.tags.get("disk", {}).get("persistence", {})
     return str(persistence.get("id", ""))
 
 
 def as_volume(disk: Resource, claim: Claim, principal: str) -> Resource:
-    """The volume that is made of `disk`, which is reserved."""
-    by = {"principal": principal} if principal else {}
+    """Return the reserved `disk` as the persistent volume of `claim`."""
+    principal_field = {"principal": principal} if principal else {}
     volume = {
-        "persistence": {"id": claim.volume_id, **by},
+        "persistence": {"id": claim.volume_id, **principal_field},
         "volume": {"container_path": CONTAINER_PATH, "mode": "RW"},
     }
     return evolve(disk, tags={**disk.tags, "disk": {**disk.tags.get("disk", {}), **volume}})
 
 
 def mounted(volume: Resource) -> Resource:
-    """A volume that exists, to be found where we look for it."""
+    """Return an existing `volume` with its mount point set to CONTAINER_PATH."""
     disk = volume.tags["disk"]
-    where = {**disk.get("volume", {}), "container_path": CONTAINER_PATH}
-    return evolve(volume, tags={**volume.tags, "disk": {**disk, "volume": where}})
+    mount = {**disk.get("volume", {}), "container_path": CONTAINER_PATH}
+    return evolve(volume, tags={**volume.tags, "disk": {**disk, "volume": mount}})
 
 
 def without_volume(volume: Resource) -> Resource:
-    """The reserved disk that is left once `volume` is destroyed."""
+    """Return the reserved disk that remains after `volume` is destroyed."""
     disk = {key: value for key, value in volume.tags["disk"].items() if key == "source"}
-    rest = {key: value for key, value in volume.tags.items() if key != "disk"}
-    return evolve(volume, tags={**rest, "disk": disk} if disk else rest)
+    other_tags = {key: value for key, value in volume.tags.items() if key != "disk"}
+    return evolve(volume, tags={**other_tags, "disk": disk} if disk else other_tags)
 
 
 def released(resource: Resource) -> Resource:
-    """What a member's volume or reservation is offered as once it is destroyed and unreserved."""
+    """Return a member's volume or reservation as it is offered once destroyed and unreserved."""
     tags = (without_volume(resource) if volume_id(resource) else resource).tags
-    free = {**{key: value for key, value in tags.items() if key != "reservation"}, "role": "*"}
-    return Resource(name=resource.name, amount=resource.amount, ranges=resource.ranges, tags=free)
+    unreserved_tags = {
+        **{key: value for key, value in tags.items() if key != "reservation"},
+        "role": "*",
+    }
+    return Resource(
+        name=resource.name, amount=resource.amount, ranges=resource.ranges, tags=unreserved_tags
+    )
 
 
 def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
-    """`resources` with scalars of the same kind added up, as Mesos offers them."""
-    found: list[Resource] = []
-    for one in resources:
-        whole = one.ranges or one.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT"
-        same = (
-            i for i, other in enumerate(found) if (other.name, other.tags) == (one.name, one.tags)
+    """Return `resources` with scalars of the same name and tags added up, as Mesos offers them."""
+    result: list[Resource] = []
+    for resource in resources:
+        keep_separate = (
+            resource.ranges
+            or resource.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT"
         )
-        if (index := None if whole else next(same, None)) is None:
-            found.append(one)
+        same_kind = (
+            i
+            for i, other in enumerate(result)
+            if (other.name, other.tags) == (resource.name, resource.tags)
+        )
+        if (index := None if keep_separate else next(same_kind, None)) is None:
+            result.append(resource)
         else:
-            found[index] = evolve(one, amount=found[index].amount + one.amount)
-    return tuple(found)
+            result[index] = evolve(resource, amount=result[index].amount + resource.amount)
+    return tuple(result)
 
 
 def claimed(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:
-    """What of `resources` is reserved for `claim`, its volume included."""
+    """Return the resources that are reserved for `claim`, including its volume."""
     return tuple(resource for resource in resources if claim_of(resource) == claim)
 
 
 def opened(resources: Iterable[Resource], claim: Claim | None) -> tuple[Resource, ...]:
-    """`resources`, of which the member of `claim` may take what is reserved for it, too."""
+    """Return `resources` with the reservations of `claim` marked as usable (`plain`).
+
+    Volumes and separate disks are unchanged.
+    """
     return tuple(
         evolve(resource, plain=True)
         if not resource.tags.get("disk") and claim_of(resource) == claim

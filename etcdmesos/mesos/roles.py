@@ -1,10 +1,10 @@
-"""Roles: which names Mesos takes for one."""
+"""Validates role names by the rules of Mesos."""
 
 from __future__ import annotations
 
 
 def role_error(role: str) -> str | None:
-    """Why a text can't be a role, or None."""
+    """Return why `role` is not a valid role name, or None if it is valid."""
     if role == "*":
         return None
     if not role:

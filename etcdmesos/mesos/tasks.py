@@ -1,4 +1,4 @@
-"""Tasks: what is launched, with an executor of its own, and what is said of it later."""
+"""Data types for launching a task with its own executor, and for its status updates."""
 
 from __future__ import annotations
 
@@ -22,12 +22,13 @@ class Uri:
     output_file: str
     executable: bool = False
     cache: bool = True
-    """Whether the agent may keep it for the next task; right for content-addressed URIs."""
+    """Whether the agent may cache the file for later tasks.  That is safe if the URI is
+    content-addressed."""
 
 
 @frozen(kw_only=True)
 class DiscoveryPort:
-    """A port for Mesos-DNS, which makes `_<discovery name>._<protocol>.<framework>.mesos` of it."""
+    """A port that Mesos-DNS publishes as `_<discovery name>._<protocol>.<framework>.mesos`."""
 
     number: int
     name: str
@@ -36,7 +37,7 @@ class DiscoveryPort:
 
 @frozen(kw_only=True)
 class Task:
-    """A task to launch.  Everything in it but `data` is public: no secret may be here."""
+    """A task to launch.  Every field except `data` is public, and must not contain a secret."""
 
     id: str
     name: str
@@ -45,31 +46,32 @@ class Task:
     command: str
     """A shell command line, run in the sandbox."""
     user: str = ""
-    """The account that it runs as; "" leaves it to the framework's, which Mesos never changes after
-    the first subscription."""
+    """The account that the task runs as.  "" means the framework's user, which Mesos never changes
+    after the first subscription."""
     container: Container | None = None
-    """None: the agent's default, which is usually its own file system."""
+    """None means the agent's default, which is usually the agent's own file system."""
     uris: tuple[Uri, ...]
     environment: tuple[tuple[str, str], ...] = ()
     resources: tuple[Resource, ...]
     executor_resources: tuple[Resource, ...]
     reserve: tuple[Resource, ...] = ()
-    """What of both must be reserved first, as it is then."""
+    """The resources of the task and its executor that must be reserved before the launch, in their
+    reserved form."""
     create: tuple[Resource, ...] = ()
-    """The volumes that must be made first."""
+    """The volumes that must be created before the launch."""
     labels: tuple[tuple[str, str], ...]
     discovery_name: str
     ports: tuple[DiscoveryPort, ...]
     data: bytes
-    """Handed to the executor with the task."""
+    """The executor receives these bytes with the task."""
     grace_seconds: float
-    """How long a kill or a shutdown may take (agents enforce the second one)."""
+    """How long a kill or a shutdown may take.  Agents enforce this for a shutdown."""
 
 
 def task_info(task: Task, framework_id: str) -> dict[str, Any]:
-    """The v1 API's TaskInfo of `task`."""
+    """Return `task` as a TaskInfo of the v1 API."""
     grace = {"nanoseconds": int(task.grace_seconds * 1e9)}
-    # An empty name would be an account that no agent knows.
+    # Omit an empty user, because the agent would look for an account with that name.
     user = {"user": task.user} if task.user else {}
     container = {"container": task.container.to_json()} if task.container else {}
     return {
@@ -88,7 +90,7 @@ def task_info(task: Task, framework_id: str) -> dict[str, Any]:
                 "shell": True,
                 "value": task.command,
                 **user,
-                "uris": [_uri(uri) for uri in task.uris],
+                "uris": [_uri_json(uri) for uri in task.uris],
                 "environment": {
                     "variables": [{"name": k, "value": v} for k, v in task.environment]
                 },
@@ -111,7 +113,7 @@ def task_info(task: Task, framework_id: str) -> dict[str, Any]:
     }
 
 
-def _uri(uri: Uri) -> dict[str, Any]:
+def _uri_json(uri: Uri) -> dict[str, Any]:
     return {
         "value": uri.value,
         "output_file": uri.output_file,
@@ -121,17 +123,17 @@ def _uri(uri: Uri) -> dict[str, Any]:
     }
 
 
-# What Mesos takes as the id of a task or executor, and as the UUID of a status update
+# Validation of task IDs, executor IDs and the UUIDs of status updates
 
-_LENGTH_MAX = 255
+_MAX_ID_LENGTH = 255
 
 
 def id_error(text: str) -> str:
-    """Why Mesos refuses this id, in its words; "" if it does not."""
+    """Return Mesos' error message for this task or executor ID, or "" if the ID is valid."""
     if not text:
         return "ID must not be empty"
-    if len(text) > _LENGTH_MAX:
-        return f"ID must not be greater than {_LENGTH_MAX} characters"
+    if len(text) > _MAX_ID_LENGTH:
+        return f"ID must not be greater than {_MAX_ID_LENGTH} characters"
     if text in (".", ".."):
         return f"'{text}' is disallowed"
     if any(character in "/\\\x7f" or character < " " for character in text):
@@ -140,13 +142,14 @@ def id_error(text: str) -> str:
 
 
 def is_update_uuid(raw: bytes) -> bool:
-    """Sixteen bytes of version 1 to 5; Mesos does not look at the variant."""
+    """Return whether Mesos accepts `raw` as the UUID of a status update.
+
+    It must have 16 bytes, and a version from 1 to 5.  Mesos ignores the variant.
+    """
     return len(raw) == 16 and 1 <= raw[6] >> 4 <= 5
 
 
-# Task statuses: what Mesos or an executor last said of a task, and what that proves.
-#
-# The sorting of states follows the comments in Mesos' mesos.proto (TaskState).
+# Task statuses.  The states are grouped according to the comments on TaskState in mesos.proto.
 
 
 class TaskState(enum.Enum):
@@ -169,10 +172,10 @@ class TaskState(enum.Enum):
 
 
 ALIVE = (TaskState.STAGING, TaskState.STARTING, TaskState.RUNNING, TaskState.KILLING)
-"""An executor or its agent vouches for the task."""
+"""In these states, an executor or its agent confirms that the task exists."""
 
 MAY_RUN = (TaskState.UNREACHABLE, TaskState.LOST, TaskState.UNKNOWN)
-"""Nobody vouches for the task and nobody has seen it end: it may still be running."""
+"""In these states, Mesos has lost contact with the task, which may still be running."""
 
 DEAD = (
     TaskState.FINISHED,
@@ -181,15 +184,16 @@ DEAD = (
     TaskState.GONE,
     TaskState.GONE_BY_OPERATOR,
 )
-"""Mesos calls the task over."""
+"""In these states, Mesos considers the task terminated."""
 
 HEARSAY = (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
-"""Of those, what the master says when nobody saw the end: its agent does not know the task, or an
-operator called the agent gone.  The agent may be cut off from the master, and the task run on."""
+"""The master may report these DEAD states although no exit was observed: the agent does not know
+the task, or an operator marked the agent as gone.  The agent may only be cut off from the master,
+with the task still running."""
 
 REFUSED = (TaskState.ERROR, TaskState.DROPPED)
-"""The master's answer to *one ACCEPT*, not to the task: dead only because no id is accepted
-twice."""
+"""These states are the master's answer to one ACCEPT call, and not a report about the task.  They
+prove that the task is dead only because no task ID is ever accepted twice."""
 
 
 _REMEDIES = {
@@ -226,23 +230,26 @@ _REMEDIES = {
 """Advice for a failed task, keyed by a pattern in the agent's message (Mesos 1.11, 1.12)."""
 
 
-def _network_of(status: Json) -> str:
+def _cni_network(status: Json) -> str:
+    """Return the name of the CNI network in a task status, or "" if it names none."""
     networks = status.get("container_status", {}).get("network_infos", ())
-    return next((one["name"] for one in networks if one.get("name")), "")
+    return next((network["name"] for network in networks if network.get("name")), "")
 
 
-MOST_ATTACHED = 16 * 1024
-"""Characters.  Our executors attach some hundred."""
+MAX_DATA_CHARACTERS = 16 * 1024
+"""The limit for the data in a status.  Our executors attach a few hundred characters."""
 
 
-def _attached(data: str) -> str:
-    return data if len(data) <= MOST_ATTACHED else ""
+def _drop_if_too_long(data: str) -> str:
+    return data if len(data) <= MAX_DATA_CHARACTERS else ""
 
 
 @frozen(kw_only=True)
 class TaskStatus:
-    """One status update.  `uuid` is "" when nothing is to be acknowledged (the master's own
-    words)."""
+    """One status update.
+
+    `uuid` is "" if the master generated the update, which then needs no acknowledgement.
+    """
 
     task_id: str
     state: TaskState
@@ -253,25 +260,26 @@ class TaskStatus:
     message: str = field(default="", converter=cut)
     uuid: str = ""
     healthy: bool | None = None
-    """What its executor says of it; None when it says nothing."""
-    data: str = field(default="", converter=_attached)
-    """What the executor attached, base64 as sent; "" for what is none of ours."""
+    """The health that the executor reports, or None if it reports none."""
+    data: str = field(default="", converter=_drop_if_too_long)
+    """The base64 data that the executor attached, or "" if it is too long to be ours."""
     last_words: str = field(default="", converter=cut)
-    """How the executor's stderr ended, or why nobody knows, where Mesos heard nothing of it."""
+    """An explanation that Mesos did not provide: the end of the executor's stderr, why that could
+    not be read, or the problem that the executor last reported."""
     network: str = field(default="", converter=cut)
     """The CNI network that the agent put the container on; "" for the agent's own network."""
     confirmed: bool = False
-    """That what the master says on hearsay is borne out: the member itself is silent, too."""
+    """Whether a `hearsay` status is confirmed, because the member does not respond either."""
     dead: bool = field(init=False, eq=False, repr=False)
     """True when this status proves that the task does not run and never will."""
 
     @dead.default
-    def _proves_the_end(self) -> bool:
+    def _proves_dead(self) -> bool:
         return self.over and (self.confirmed or not self.hearsay)
 
     @classmethod
     def from_json(cls, data: Json) -> TaskStatus:
-        """From the v1 API's TaskStatus.  Raises KeyError or ValueError on anything else."""
+        """Parse a TaskStatus of the v1 API.  Raises KeyError or ValueError if it is invalid."""
         return cls(
             task_id=data["task_id"]["value"],
             state=TaskState(data["state"]),
@@ -283,47 +291,55 @@ class TaskStatus:
             uuid=data.get("uuid", ""),
             healthy=data.get("healthy"),
             data=data.get("data", ""),
-            network=_network_of(data),
+            network=_cni_network(data),
         )
 
     @property
     def over(self) -> bool:
-        """True when Mesos has nothing more to do with the task."""
+        """Return whether Mesos considers the task terminated.  Only `dead` proves that it is."""
         return self.state in DEAD or self.state in REFUSED
 
     @property
     def hearsay(self) -> bool:
-        """True when the task is called over, and neither its agent nor its executor has said so."""
+        """Return whether only the master reports the task as gone, not its agent or executor."""
         return self.state in HEARSAY and not self.uuid
 
     @property
     def out_of_reach(self) -> bool:
-        """True when nobody vouches for the task any more, though it may still be running."""
+        """Return whether Mesos has lost contact with the task, which may still be running."""
         return self.state in MAY_RUN or (self.hearsay and not self.confirmed)
 
     @property
     def silent_end(self) -> bool:
-        """True when the agent alone says that the task failed, and not its executor."""
+        """Return whether the task's failure was reported by its agent, and not by its executor."""
         return self.state is TaskState.FAILED and self.source in ("SOURCE_AGENT", "SOURCE_SLAVE")
 
     @property
     def cause(self) -> str:
-        """What Mesos says of it, what can be done about it, and what the executor wrote last; ""
-        when nobody says anything."""
-        said = f"{self.reason} {self.message} {self.last_words}"
-        remedies = [f" ({remedy})" for sign, remedy in _REMEDIES.items() if re.search(sign, said)]
-        # After an empty line an agent lists all statistics of a container that used too much.
+        """Return Mesos' message, advice on how to fix it, and the executor's last output.
+
+        The result is "" if there is none of these.
+        """
+        evidence = f"{self.reason} {self.message} {self.last_words}"
+        remedies = [
+            f" ({remedy})" for pattern, remedy in _REMEDIES.items() if re.search(pattern, evidence)
+        ]
+        # If a container exceeded a limit, the agent appends all its statistics after an empty line.
         message = self.message.partition("\n\n")[0]
-        told = f"{message or self.reason}{''.join(remedies)}"
-        return "; ".join(filter(None, (told, self.last_words, self._unsupported)))
+        with_remedies = f"{message or self.reason}{''.join(remedies)}"
+        return "; ".join(filter(None, (with_remedies, self.last_words, self._network_problem)))
 
     @property
     def complaint(self) -> str:
-        """What an executor says is wrong with the member that it runs; "" if that is well."""
-        return self.cause if self.uuid and self.healthy is False else self._unsupported
+        """Return the problem with a running member, or "" if there is none.
+
+        That is the executor's reason for reporting it as unhealthy, or an unsupported network.
+        """
+        return self.cause if self.uuid and self.healthy is False else self._network_problem
 
     @property
-    def _unsupported(self) -> str:
+    def _network_problem(self) -> str:
+        """Return an error message if the task is on a CNI network, or "" if it is not."""
         if not self.network:
             return ""
         return (
@@ -333,10 +349,10 @@ class TaskStatus:
 
     @property
     def explanation(self) -> str:
-        """For people: the state, and its cause."""
+        """Return the state and its cause, for display."""
         return f"{self.state.value}: {self.cause or 'no reason given'}"
 
     @property
     def summary(self) -> str:
-        """The same, with the task's id."""
+        """Return the task's ID, its state and the cause, for display."""
         return f"{self.task_id} {self.explanation}"

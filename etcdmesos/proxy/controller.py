@@ -1,6 +1,8 @@
-"""The proxy's decisions: what the names in `statecharts/proxy.yaml` mean.
+"""The conditions and actions of `statecharts/proxy.yaml`.
 
-An event only updates what is known; what to do is then worked out from the whole model.
+The front, which is the server that clients connect to, must forward only to the current members of
+the current cluster.  An etcd front is restarted when that no longer holds.  An event only updates
+the model, and the next action is then derived from the whole model.
 """
 
 from __future__ import annotations
@@ -10,9 +12,9 @@ import signal
 from attrs import evolve
 
 from etcdmesos.locator.choice import Cluster
-from etcdmesos.proxy import model as w
+from etcdmesos.proxy import model as proxy
 from etcdmesos.proxy import routing
-from etcdmesos.proxy.model import Context, Model, Running, Settings
+from etcdmesos.proxy.model import Context, Model, RunningFront, Settings
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.asking import doubling
@@ -20,46 +22,58 @@ from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 
 
-def take_cluster(context: Context, event: w.ClusterFound) -> Context:
-    """Store the cluster's location.  A front that tracks members already knows it."""
+def take_cluster(context: Context, event: proxy.ClusterFound) -> Context:
+    """Store the cluster that a lookup has found.
+
+    A front that syncs the member list learns of the change itself, and so needs no restart.
+    """
     cluster, running = event.cluster, context.model.running
-    if running is not None and _follows(context.model.settings, running, cluster):
+    if running is not None and _front_has_followed(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
-    secure = any(url.startswith("https:") for url in cluster.client_urls)
+    uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
         advice=event.advice,
         found_at=context.now,
         why="",
         before=frozenset(),
         running=running,
-        by_scheme=context.model.by_scheme and not secure,
+        by_scheme=context.model.by_scheme and not uses_tls,
     )
 
 
 def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
     """Store the cluster, and forget the checks of former members."""
     checks = context.model.checks
-    current = {e: checks[e] for e in routing.endpoints_of(cluster) if e in checks}
-    return context.update(cluster=cluster, checks=current)
+    current_checks = {
+        endpoint: checks[endpoint]
+        for endpoint in routing.endpoints_of(cluster)
+        if endpoint in checks
+    }
+    return context.update(cluster=cluster, checks=current_checks)
 
 
-def _follows(settings: Settings, running: Running, now: Cluster) -> bool:
-    """Whether the front tracks members itself, and still knows at least one of them."""
-    before = running.cluster
+def _front_has_followed(settings: Settings, running: RunningFront, cluster: Cluster) -> bool:
+    """Return whether the running front learns the members of `cluster` without a restart.
+
+    It must sync the member list, and still know at least one member that it can ask.
+    """
+    previous = running.cluster
     # With authentication on, etcd does not send the member list to a front.
-    told = _asks(settings, running) and now.as_listed and not now.has_users
-    known = not set(before.endpoints).isdisjoint(now.endpoints)
-    return told and known and before.cluster_id == now.cluster_id
+    gets_member_list = (
+        _front_syncs_members(settings, running) and cluster.as_listed and not cluster.has_users
+    )
+    knows_a_member = not set(previous.endpoints).isdisjoint(cluster.endpoints)
+    return gets_member_list and knows_a_member and previous.cluster_id == cluster.cluster_id
 
 
-def _asks(settings: Settings, running: Running) -> bool:
-    """Whether the front uses the addresses that the members advertise."""
+def _front_syncs_members(settings: Settings, running: RunningFront) -> bool:
+    """Return whether the running front updates its endpoints from etcd's member list."""
     follows = settings.front.follows and running.kind is settings.front.kind
     return follows and running.cluster.as_listed and not running.omitted
 
 
 def note_not_found(
-    context: Context, event: w.ClusterNotFound | CommandFailed[w.FindCluster]
+    context: Context, event: proxy.ClusterNotFound | CommandFailed[proxy.FindCluster]
 ) -> Context:
     """Store why the lookup failed.  The last cluster found may still be current."""
     model = context.model
@@ -69,39 +83,51 @@ def note_not_found(
     return _with_cluster(context, None if event.outdated else model.cluster).update(why=event.why)
 
 
-def note_failure(context: Context, event: w.FrontExited | CommandFailed[w.StartFront]) -> Context:
-    """Delay the next start.  The delay grows with each early failure."""
+def note_failure(
+    context: Context, event: proxy.FrontExited | CommandFailed[proxy.StartFront]
+) -> Context:
+    """Handle a front that exited unexpectedly or failed to start, and delay the next start.
+
+    The delay doubles with each front in a row that fails soon after its start.
+    """
     model, settings = context.model, context.model.settings
     assert model.running is not None
-    ran_well = context.now - model.running.since >= settings.settled
-    failures = 0 if ran_well else model.failures + 1
-    wait = doubling(settings.restart_first, settings.restart_most, failures)
-    if isinstance(event, w.FrontExited):
-        how = f"exited with status {event.wait_status}: {event.said}"
+    was_stable = context.now - model.running.since >= settings.settled
+    failures = 0 if was_stable else model.failures + 1
+    delay = doubling(settings.restart_first, settings.max_restart_delay, failures)
+    if isinstance(event, proxy.FrontExited):
+        failure = f"exited with status {event.wait_status}: {event.said}"
     else:
-        how = f"cannot be started: {event.reason}"
-    context = context.update(failures=failures, start_at=context.now + wait)
-    return note_end(context.update(remark=f"the front {how}"))
+        failure = f"cannot be started: {event.reason}"
+    context = context.update(failures=failures, start_at=context.now + delay)
+    return note_end(context.update(remark=f"the front {failure}"))
 
 
 def note_end(context: Context) -> Context:
-    """Note that no front is running."""
+    """Record that no front is running."""
     return context.update(running=None)
 
 
-def note_check(context: Context, event: w.FrontChecked | CommandFailed[w.CheckFront]) -> Context:
-    """Count the checks that the front fails in a row while the cluster responds."""
+def note_check(
+    context: Context, event: proxy.FrontChecked | CommandFailed[proxy.CheckFront]
+) -> Context:
+    """Count the health checks that the front fails in a row while the cluster responds."""
     model, running = context.model, context.model.running
-    checked = event.command if isinstance(event, CommandFailed) else event
-    if running is None or running.run != checked.run:
+    check = event.command if isinstance(event, CommandFailed) else event
+    if running is None or running.run != check.run:
         return context
-    unwell = running.unwell + (model.found_at > running.checked_at)
+    # A failure counts only if the cluster was found since the previous check.
+    failed_checks = running.failed_checks + (model.found_at > running.checked_at)
     if getattr(event, "well", False) or model.why:
-        unwell = 0  # a missing cluster is not the front's fault
-    return context.update(running=evolve(running, checked_at=context.now, unwell=unwell))
+        failed_checks = 0  # a missing cluster is not the front's fault
+    return context.update(
+        running=evolve(running, checked_at=context.now, failed_checks=failed_checks)
+    )
 
 
-def note_member(context: Context, event: w.MemberChecked | CommandFailed[w.CheckMember]) -> Context:
+def note_member(
+    context: Context, event: proxy.MemberChecked | CommandFailed[proxy.CheckMember]
+) -> Context:
     """Store the result of a member's check."""
     model = context.model
     if isinstance(event, CommandFailed):
@@ -110,44 +136,45 @@ def note_member(context: Context, event: w.MemberChecked | CommandFailed[w.Check
         endpoint, condition = event.endpoint, event.condition
     if endpoint not in routing.endpoints_of(model.cluster):
         return context
+    # If the proxy can only test the connection, it relies on the scheduler's report.
     if condition is Condition.REACHABLE and endpoint.member_id in model.advice.not_serving:
         condition = Condition.DEGRADED
-    health = routing.after_check(model.checks.get(endpoint), condition, context.now)
+    health = routing.updated_health(model.checks.get(endpoint), condition, context.now)
     return context.update(checks={**model.checks, endpoint: health})
 
 
-def note_routes(context: Context, event: w.RoutesSet) -> Context:
+def note_routes(context: Context, event: proxy.RoutesSet) -> Context:
     """Store the routes that are in effect."""
     return context.update(routes=event.routes)
 
 
-def note_signal(context: Context, event: w.StopAsked) -> Context:
+def note_signal(context: Context, event: proxy.StopAsked) -> Context:
     """Store the first signal, which is forwarded to the front."""
     return context.update(ending=context.model.ending or event.signal)
 
 
 def ending(context: Context) -> bool:
-    """The proxy was asked to exit."""
+    """Return whether the proxy was asked to exit."""
     return context.model.ending != 0
 
 
 def is_tcp_front(context: Context) -> bool:
-    """The proxy forwards connections itself."""
-    return context.model.settings.front.kind is w.FrontKind.TCP
+    """Return whether the proxy forwards connections itself, without an etcd process."""
+    return context.model.settings.front.kind is proxy.FrontKind.TCP
 
 
 def may_start(context: Context) -> bool:
-    """The current cluster is known, and the restart delay has passed."""
+    """Return whether the current cluster is known, and the front's restart delay has passed."""
     return context.model.cluster is not None and context.now >= context.model.start_at
 
 
 def out_of_place(context: Context) -> bool:
-    """The front must be stopped or restarted."""
+    """Return whether the front must be stopped, either to exit or to restart it."""
     return ending(context) or bool(_restart_reason(context.model))
 
 
 def _restart_reason(model: Model) -> str:
-    """Why the front must be restarted, or "" if it can keep running."""
+    """Return why the front must be restarted, or "" if it can keep running."""
     cluster, running, settings = model.cluster, model.running, model.settings
     assert running is not None
     if cluster is None:
@@ -157,120 +184,128 @@ def _restart_reason(model: Model) -> str:
     if set(cluster.endpoints) != set(running.cluster.endpoints):
         # Restart even if members only left: another cluster may now use their ports.
         return "the members have moved"
-    if _asks(settings, running) and not cluster.as_listed:
+    if _front_syncs_members(settings, running) and not cluster.as_listed:
         return "a member advertises a client address that works only on its own machine"
-    used = cluster.without(running.omitted)
-    if cluster.has_users and running.kind is not settings.front.kind_before(used):
+    used_members = cluster.without(running.omitted)
+    if cluster.has_users and running.kind is not settings.front.kind_for(used_members):
         return f"authentication is now on, and {running.kind.value} would merge users' watches"
     if running.by_scheme and not model.by_scheme:
         return "the members now use TLS"
-    if failing := _to_omit(model, cluster) - running.omitted:
+    if failing := _members_to_omit(model, cluster) - running.omitted:
         names = ", ".join(voter.name for voter in cluster.voters if voter.id in failing)
         return f"{names} cannot serve clients"
-    if _is_bad(model):
-        return f"the front failed {running.unwell} checks although the cluster is responding"
+    if _front_is_unhealthy(model):
+        return f"the front failed {running.failed_checks} checks although the cluster is responding"
     return ""
 
 
-def _is_bad(model: Model) -> bool:
-    """Whether the front has failed too many checks."""
-    return model.running is not None and model.running.unwell >= model.settings.unwell_most
+def _front_is_unhealthy(model: Model) -> bool:
+    """Return whether the running front has failed too many health checks in a row."""
+    return (
+        model.running is not None
+        and model.running.failed_checks >= model.settings.max_failed_checks
+    )
 
 
-def _to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
-    """The IDs of the bad members that etcd's front would keep using.
+def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
+    """Return the IDs of the failing members that an etcd front would keep sending clients to.
 
-    All fronts skip a member that is down, and only grpc-proxy skips an unresponsive one.
+    Every front skips a member that is down, but only grpc-proxy skips an unresponsive one.
     """
-    overlooked = {Condition.NO_LEADER}
-    if model.settings.front.kind_before(cluster) is not w.FrontKind.GRPC_PROXY:
-        overlooked.add(Condition.UNRESPONSIVE)
+    undetected_conditions = {Condition.NO_LEADER}
+    if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
+        undetected_conditions.add(Condition.UNRESPONSIVE)
     return frozenset(
         endpoint.member_id
         for endpoint, health in model.checks.items()
-        if health.condition in overlooked
-        and routing.failed_alone(health, model.checks, routing.LONG_TOLERANCE)
+        if health.condition in undetected_conditions
+        and routing.failed_alone(health, model.checks, routing.LONG_TOLERANCE_SECONDS)
     )
 
 
 def start_front(context: Context) -> Context:
-    """Start a front for the current cluster."""
+    """Start an etcd front for the current cluster, without the members that keep failing."""
     model, now = context.model, context.now
     cluster, front, run = model.cluster, model.settings.front, model.runs + 1
     assert cluster is not None
-    omitted = _to_omit(model, cluster)
-    used = cluster.without(omitted)
-    running = Running(
+    omitted = _members_to_omit(model, cluster)
+    used_members = cluster.without(omitted)
+    running = RunningFront(
         run=run,
         cluster=cluster,
         omitted=omitted,
-        kind=front.kind_before(used),
+        kind=front.kind_for(used_members),
         by_scheme=model.by_scheme,
         since=now,
         checked_at=now,
     )
-    arguments = front.arguments(used, by_scheme=model.by_scheme)
+    arguments = front.arguments(used_members, by_scheme=model.by_scheme)
     context = context.update(running=running, runs=run)
-    return context.update(remark=f"starting the front for {', '.join(used.endpoints)}").ask(
-        w.StartFront(run=run, arguments=arguments)
+    return context.update(remark=f"starting the front for {', '.join(used_members.endpoints)}").ask(
+        proxy.StartFront(run=run, arguments=arguments)
     )
 
 
 def stop_front(context: Context) -> Context:
-    """Stop the front gracefully, because it has open connections.  If it failed its checks,
-    the next one connects to the members the other way (`by_scheme`)."""
+    """Signal the front to stop gracefully, because it has open connections.
+
+    If it failed its health checks, it may have been wrong about whether the members use TLS.  So
+    the next front tries the other setting of `by_scheme`.
+    """
     model = context.model
-    if _is_bad(model):
+    if _front_is_unhealthy(model):
         context = context.update(by_scheme=not model.by_scheme)
     kill_at, remark = (
         context.now + model.settings.grace,
         "" if model.ending else _restart_reason(model),
     )
-    number = model.ending or signal.SIGTERM
+    stop_signal = model.ending or signal.SIGTERM
     return context.update(kill_at=kill_at, remark=remark).ask(
-        w.SignalFront(run=model.runs, signal=number)
+        proxy.SignalFront(run=model.runs, signal=stop_signal)
     )
 
 
 def look(context: Context) -> Context:
-    """Look for the cluster, more often while it cannot be found."""
+    """Look up the cluster periodically, and more often while it cannot be found."""
     settings = context.model.settings
-    every = settings.look_again if context.model.why else settings.look_every
-    return context if ending(context) else context.ask(w.FindCluster(), every=every)
+    interval = settings.look_again if context.model.why else settings.look_every
+    return context if ending(context) else context.ask(proxy.FindCluster(), every=interval)
 
 
 def await_start(context: Context) -> Context:
-    """Wait for the restart delay to pass."""
+    """Wake up when the front's restart delay has passed, if the cluster is known."""
     return context if context.model.cluster is None else context.wake_by(context.model.start_at)
 
 
 def check_front(context: Context) -> Context:
-    """Periodically send a request through the front."""
+    """Periodically send a health check through the front."""
     model, running = context.model, context.model.running
     assert running is not None
-    at = running.checked_at + model.settings.check_every
-    if context.now < at:
-        return context.wake_by(at)
+    due_at = running.checked_at + model.settings.check_every
+    if context.now < due_at:
+        return context.wake_by(due_at)
     has_users = model.cluster is not None and model.cluster.has_users
-    return context.ask(w.CheckFront(run=running.run, kind=running.kind, has_users=has_users))
+    return context.ask(proxy.CheckFront(run=running.run, kind=running.kind, has_users=has_users))
 
 
 def check_members(context: Context) -> Context:
-    """Check each member, more often while one of them is in doubt."""
+    """Check each member periodically, and more often while a failure is not yet confirmed."""
     model, settings = context.model, context.model.settings
-    urgent = routing.in_doubt(model.checks)
-    every = settings.member_check_again if urgent else settings.member_check_every
-    checks = (w.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster))
-    return context.ask(*checks, every=every)
+    urgent = routing.has_unconfirmed_failure(model.checks)
+    interval = settings.member_check_again if urgent else settings.member_check_every
+    checks = (
+        proxy.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster)
+    )
+    return context.ask(*checks, every=interval)
 
 
 def set_routes(context: Context) -> Context:
     """Send the routes to the tcp front if they have changed."""
     model = context.model
     routes = routing.routes(model.checks, model.advice.not_serving | model.advice.leaving)
-    if routes == model.routes or model.under_way(w.SetRoutes):
+    if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
-    return context.ask(w.SetRoutes(routes=routes))
+    return context.ask(proxy.SetRoutes(routes=routes))
 
 
 def kill_front(context: Context) -> Context:
@@ -278,7 +313,7 @@ def kill_front(context: Context) -> Context:
     model = context.model
     if context.now < model.kill_at:
         return context.wake_by(model.kill_at)
-    kill = w.SignalFront(run=model.runs, signal=signal.SIGKILL)
+    kill = proxy.SignalFront(run=model.runs, signal=signal.SIGKILL)
     return context.ask(kill, every=model.settings.grace)
 
 
@@ -288,10 +323,11 @@ def leave(context: Context) -> Context:
 
 
 class Controller(controller.Controller[Context, Model, None]):
-    """The chart and the step function on it."""
+    """Runs the proxy's state chart."""
 
     def __init__(self) -> None:
-        super().__init__(read("proxy"), functions={**vars(w), **globals()})
+        super().__init__(read("proxy"), functions={**vars(proxy), **globals()})
 
     def _begin(self, model: Model, event: Event, now: float) -> Context:
+        """Begin a step, and clear the log message of the previous one."""
         return super()._begin(model, event, now).update(remark="")

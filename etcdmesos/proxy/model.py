@@ -1,4 +1,7 @@
-"""Everything the proxy's core knows, hears and asks for."""
+"""The proxy's settings, model, commands and events, and the command lines of its fronts.
+
+The front is the server that clients connect to.
+"""
 
 from __future__ import annotations
 
@@ -14,75 +17,77 @@ from etcdmesos.statemachine.step import Command, Event
 
 
 class FrontKind(enum.Enum):
-    """What takes clients' connections."""
+    """The kinds of server that can accept the clients' connections."""
 
     TCP = "tcp"
     """The proxy itself, which passes bytes through.  All other fronts are etcd processes."""
     GRPC_PROXY = "grpc-proxy"
-    """Takes requests and sends each to a voter that answers; watches are begun again elsewhere.
-    Watches of one key it merges, by the token of who began the first: where etcd has users, they
-    fall silent once that is forgotten."""
+    """`etcd grpc-proxy` sends each request to a responsive voter, and resumes watches on another
+    voter.  It merges the watches of one key, using the token of the first watcher.  With
+    authentication, they all stop receiving events when etcd forgets that token."""
     GATEWAY = "gateway"
-    """Hands TCP connections on, so HTTP and TLS too; a connection ends with its member."""
+    """`etcd gateway` forwards TCP connections, and so also HTTP and TLS.  A connection closes when
+    its member stops."""
     V2_PROXY = "v2-proxy"
-    """`etcd --proxy=on`, gone since etcd 3.6: HTTP requests of old clients."""
+    """`etcd --proxy=on` forwards the HTTP requests of old clients.  etcd 3.6 has removed it."""
 
 
 @frozen(kw_only=True)
 class Front:
-    """Which front, and where it listens."""
+    """The configuration of the front: its kind, its address and its options."""
 
     kind: FrontKind
     follows: bool
-    """Asks the members themselves who they are, again and again: it needs no new start when they
+    """Whether the front keeps reading etcd's member list, and needs no restart when members
     move."""
     listen: str
-    """host:port"""
+    """The host:port on which the front listens."""
     advertise: str
-    """host:port by which clients reach it."""
+    """The host:port at which clients reach the front."""
     options: tuple[str, ...] = ()
-    """What else is for this etcd's grpc-proxy: to speak TLS, and to notice who has vanished."""
+    """Extra options for grpc-proxy, which enable TLS and the detection of vanished members."""
     with_users: FrontKind | None = None
-    """What stands before an etcd with users instead."""
+    """The kind of front to use instead if etcd's authentication is enabled."""
 
-    def kind_before(self, cluster: Cluster) -> FrontKind:
-        """Which of them `cluster` wants."""
+    def kind_for(self, cluster: Cluster) -> FrontKind:
+        """Return the kind of front to run for `cluster`, which may not be the configured one."""
         if self.kind is FrontKind.V2_PROXY and not cluster.as_listed:
-            # It always goes by what members tell it, and would turn to this machine, or to itself.
+            # The v2 proxy always uses the addresses that the members advertise.  A loopback address
+            # would make it connect to this machine, or even to itself.
             return FrontKind.GATEWAY
         return self.with_users or self.kind if cluster.has_users else self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
-        """The arguments that start etcd as a front for `cluster`.
+        """Return the arguments that start etcd as a front for `cluster`.
 
-        A grpc-proxy that has a certificate speaks TLS; or, `by_scheme`, only where members' URLs
-        have https://.
+        A grpc-proxy that has a certificate uses TLS to all members.  With `by_scheme`, it uses TLS
+        only if the members' URLs begin with https://.
         """
         endpoints = f"--endpoints={','.join(cluster.endpoints)}"
-        match self.kind_before(cluster):
+        match self.kind_for(cluster):
             case FrontKind.GRPC_PROXY:
                 if by_scheme:
                     endpoints = f"--endpoints={','.join(cluster.client_urls)}"
                 arguments = (
                     *("grpc-proxy", "start", endpoints, f"--listen-addr={self.listen}"),
-                    # So that clients that ask for the members' addresses stay here.
+                    # This keeps clients on the proxy when they ask for the members' addresses.
                     f"--advertise-client-url={self.advertise}",
                     f"--data-dir={DATA_FOLDER}",
-                    # How long a request may be is for the members to say.
-                    f"--max-send-bytes={MOST_BYTES}",
+                    # Leave it to the members to limit the size of a request.
+                    f"--max-send-bytes={GRPC_MAX_MESSAGE_BYTES}",
                     *self.options,
                 )
                 follows = self.follows and cluster.as_listed
                 return (*arguments, f"{AUTO_SYNC}=1s") if follows else arguments
             case FrontKind.GATEWAY:
                 listen = f"--listen-addr={self.listen}"
-                # The default is a minute, in which a member that is back gets no connection.
+                # By default, a member that has recovered gets no connection for a minute.
                 return ("gateway", "start", endpoints, listen, "--retry-delay=1s")
             case FrontKind.V2_PROXY:
                 return (
                     *("--proxy=on", f"--listen-client-urls=http://{self.listen}"),
                     f"--data-dir={DATA_FOLDER}",
-                    f"--initial-cluster={_initial(cluster)}",
+                    f"--initial-cluster={_initial_cluster(cluster)}",
                     "--proxy-refresh-interval=1000",
                     "--proxy-failure-wait=1000",
                 )
@@ -91,113 +96,121 @@ class Front:
 
 
 DATA_FOLDER = "front"
-"""In the folder it runs in; to be empty when it starts, because the old proxy trusts what it finds
-there more than what it is told."""
+"""The front's data directory, relative to its working directory.  It must be empty at the start,
+because the v2 proxy prefers the members that it finds there to those on its command line."""
 
-MOST_BYTES = 2**31 - 1
-"""gRPC's own largest message."""
+GRPC_MAX_MESSAGE_BYTES = 2**31 - 1
+"""The size of the largest message that gRPC supports."""
 
 KEEPALIVE = ("--dial-keepalive-time=10s", "--dial-keepalive-timeout=3s")
-"""A member whose machine has vanished closes no connection; etcd takes a ping every 5 s."""
+"""Pings detect a member whose machine has vanished without closing its connections.  etcd allows
+one ping every 5 s."""
 
 AUTO_SYNC = "--endpoints-auto-sync-interval"
-"""Where `etcd grpc-proxy start` knows this option, it follows."""
+"""If `etcd grpc-proxy start` has this option, it can follow changes of the member list."""
 
 
 def proves_well(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -> bool:
-    """Whether that answer to GET /health shows that the front does its work.
+    """Return whether this response to GET /health shows that the front works.
 
-    A front asks etcd as nobody, and etcd refuses that where it has users; a grpc-proxy says so from
-    3.5 on.  All others hand on what a member says, who calls itself unhealthy under an alarm: just
-    when clients have to delete keys.
+    A status other than 200 does not always mean that the front is broken:
+
+    Fronts other than grpc-proxy forward a member's response.  A member reports itself as unhealthy
+    during an alarm, which is just when clients need the front in order to delete keys.
+
+    A front checks etcd without logging in, which etcd denies if authentication is enabled.
+    grpc-proxy gives that reason from etcd 3.5 on, and no reason before that.
     """
-    handed_on = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
-    says_why, refused = b'"reason"' in body, lacks_access(body.decode(errors="replace"))
-    return status == 200 or handed_on or (has_users and (refused or not says_why))
+    forwarded = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
+    has_reason, access_denied = b'"reason"' in body, lacks_access(body.decode(errors="replace"))
+    return status == 200 or forwarded or (has_users and (access_denied or not has_reason))
 
 
-def _initial(cluster: Cluster) -> str:
+def _initial_cluster(cluster: Cluster) -> str:
+    """Return the value of etcd's --initial-cluster option for the cluster's voters."""
     return ",".join(f"{voter.name}={url}" for voter in cluster.voters for url in voter.peer_urls)
 
 
 @frozen(kw_only=True)
 class Settings:
-    """How the proxy works.  Times are in seconds."""
+    """The proxy's settings.  Times are in seconds."""
 
     front: Front
     look_every: float = 2.0
-    """Between two looking for the cluster; a look costs the scheduler and one member a request."""
+    """The interval between cluster lookups.  Each costs the scheduler and one member a request."""
     look_again: float = 0.5
-    """The same after it was not found: soon it may be another one."""
+    """The interval after a failed lookup.  It is shorter, as a new cluster may appear soon."""
     check_every: float = 2.0
-    """Between two requests through the front."""
+    """The interval between health checks through the front."""
     member_check_every: float = 1.0
     member_check_again: float = 0.2
     """The delay between two checks of a member, and the delay while any member is in doubt."""
-    unwell_most: int = 3
-    """A front that answered nothing so many times, while the cluster did, is started again."""
+    max_failed_checks: int = 3
+    """The front is restarted after failing this many checks in a row while the cluster responds."""
     grace: float = 3.0
-    """A front that has not ended so long after a signal is killed."""
+    """A front that has not exited this long after a signal is killed."""
     restart_first: float = 0.5
-    restart_most: float = 15.0
-    """The wait after a front that ended by itself, and what it doubles up to."""
+    """The initial delay before a front that exited unexpectedly is restarted."""
+    max_restart_delay: float = 15.0
+    """The restart delay doubles up to this limit."""
     settled: float = 60.0
-    """A front that ran so long had started well."""
+    """A front that has run this long counts as stable, which resets the restart delay."""
 
 
 @frozen(kw_only=True)
-class Running:
-    """The front that runs, or is on its way."""
+class RunningFront:
+    """The etcd front that is running or starting."""
 
     run: int
+    """The sequence number of this start, which identifies the process in commands and events."""
     cluster: Cluster
-    """The one it stands before, as far as it knows by itself or was told."""
+    """The cluster as the front knows it, from its command line or from etcd's member list."""
     since: float
     checked_at: float
-    """When the last check came to its end, or it was started."""
+    """The time at which the last health check finished, or else the start time."""
     kind: FrontKind = FrontKind.GRPC_PROXY
     by_scheme: bool = False
-    """How it speaks to members, see `Front.arguments`."""
-    unwell: int = 0
-    """Checks in a row that it failed while the cluster answered."""
+    """Whether the members' URLs decide if it uses TLS.  See `Front.arguments`."""
+    failed_checks: int = 0
+    """The number of health checks in a row that it failed while the cluster responded."""
     omitted: frozenset[str] = frozenset()
     """The IDs of the members that it does not use."""
 
 
 @frozen(kw_only=True, slots=False)
 class Model(Stateful):
-    """The proxy, as of one moment."""
+    """The proxy's state at one moment."""
 
     phase: str = "waiting"
     settings: Settings
     cluster: Cluster | None = None
-    """As it was found last; None while there is none that counts."""
+    """The last cluster that was found, or None if there is none that may be used."""
     found_at: float = float("-inf")
     why: str = "looking for the cluster"
-    """What is being waited for, in one sentence; "" for nothing."""
+    """One sentence on why the cluster is not found, or "" if the last lookup succeeded."""
     before: frozenset[str] = frozenset()
-    """The same, earlier on, since the cluster was found last."""
+    """The earlier values of `why` since the cluster was last found, so that each is logged once."""
     advice: Advice = field(factory=Advice)
     checks: Checks = field(factory=dict)
-    """The results for the current endpoints."""
+    """The results of the member checks, for the current endpoints."""
     routes: Routes = field(factory=Routes)
     """The routes that the tcp front has applied."""
-    running: Running | None = None
+    running: RunningFront | None = None
     runs: int = 0
     """How many fronts were started."""
     failures: int = 0
-    """Fronts in a row that ended by themselves before they had settled."""
+    """The number of fronts in a row that failed before they had run for `Settings.settled`."""
     start_at: float = 0.0
-    """When the next one may start."""
+    """The earliest time at which the next front may start."""
     by_scheme: bool = False
-    """How the next front speaks to members.  URLs with http:// don't tell whether those take TLS:
-    on the way there and back they do."""
+    """The value of `by_scheme` for the next front (see `Front.arguments`).  It is found by trial,
+    because members with http:// URLs also accept TLS while TLS is being turned on or off."""
     kill_at: float = 0.0
-    """When the one that was told to end is killed."""
+    """The time at which a front that was signalled to stop is killed."""
     ending: int = 0
-    """The signal that asked us to end; 0 for none."""
+    """The signal that asked the proxy to exit, or 0."""
     remark: str = ""
-    """What the last event came to, for the log; "" for nothing of interest."""
+    """The log message about the last step, or "" if there is nothing to log."""
 
 
 Context = StepContext[Model]
@@ -208,7 +221,7 @@ Context = StepContext[Model]
 
 @frozen(kw_only=True)
 class FindCluster(Command):
-    """Look where the cluster is.  Ends in ClusterFound or ClusterNotFound."""
+    """Look up the cluster.  Ends in ClusterFound or ClusterNotFound."""
 
 
 @frozen(kw_only=True)
@@ -221,7 +234,7 @@ class StartFront(Command):
 
 @frozen(kw_only=True)
 class SignalFront(Command):
-    """Send a signal to that run of the front."""
+    """Send a signal to the front's process with the sequence number `run`."""
 
     run: int
     signal: int
@@ -229,12 +242,12 @@ class SignalFront(Command):
 
 @frozen(kw_only=True)
 class CheckFront(Command):
-    """Ask the front, as a client would, for /health.  Ends in FrontChecked."""
+    """Request /health from the front, as a client would.  Ends in FrontChecked."""
 
     run: int
     kind: FrontKind = FrontKind.GRPC_PROXY
     has_users: bool = False
-    """Whether etcd has users."""
+    """Whether etcd's authentication is enabled."""
 
 
 @frozen(kw_only=True)
@@ -256,7 +269,7 @@ class SetRoutes(Command):
 
 @frozen(kw_only=True)
 class ClusterFound(Event):
-    """The cluster as it is now."""
+    """The lookup has found the current cluster."""
 
     ends = FindCluster
     cluster: Cluster
@@ -265,17 +278,17 @@ class ClusterFound(Event):
 
 @frozen(kw_only=True)
 class ClusterNotFound(Event):
-    """It could not be told where the cluster is."""
+    """The lookup could not locate the cluster."""
 
     ends = FindCluster
     why: str
     outdated: bool
-    """The one found last counts no more, or not now."""
+    """Whether the last cluster that was found must not be used, at least for now."""
 
 
 @frozen(kw_only=True)
 class FrontStarted(Event):
-    """That run has a process."""
+    """The front's process has started."""
 
     ends = StartFront
     run: int
@@ -284,7 +297,7 @@ class FrontStarted(Event):
 
 @frozen(kw_only=True)
 class FrontExited(Event):
-    """That run has ended and was reaped."""
+    """The front's process has exited and was reaped."""
 
     run: int
     wait_status: int
@@ -295,7 +308,7 @@ class FrontExited(Event):
 
 @frozen(kw_only=True)
 class FrontChecked(Event):
-    """Whether that run of the front had a request answered."""
+    """The result of a health check through the front.  `well` is True if it passed."""
 
     ends = CheckFront
     run: int
@@ -323,6 +336,6 @@ class RoutesSet(Event):
 
 @frozen(kw_only=True)
 class StopAsked(Event):
-    """We are to end; the front gets the same signal."""
+    """The proxy was asked to exit.  It forwards the same signal to the front."""
 
     signal: int

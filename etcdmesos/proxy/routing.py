@@ -13,11 +13,11 @@ from attrs import frozen
 
 from etcdmesos.locator.choice import Cluster
 
-TOLERANCE = 0.5
-"""Seconds for which a member may fail while another serves.  Members learn the result of an
-election at slightly different times."""
-LONG_TOLERANCE = 5.0
-"""The same for a member that may only be busy, and before a restart of the front."""
+TOLERANCE_SECONDS = 0.5
+"""A member may fail its checks for this long while another serves, because members learn the result
+of an election at slightly different times."""
+LONG_TOLERANCE_SECONDS = 5.0
+"""This tolerance applies to a member that may only be busy, and before a front is restarted."""
 
 
 class Condition(enum.Enum):
@@ -26,9 +26,10 @@ class Condition(enum.Enum):
     SERVING = "serving"
     """The member completed a linearizable read."""
     REACHABLE = "reachable"
-    """It accepts connections.  The proxy has no certificate with which to learn more."""
+    """The member accepts connections.  The proxy has no certificate with which to learn more."""
     DEGRADED = "degraded"
-    """It has a leader but reads time out, or it is reachable and reported as not serving."""
+    """The member has a leader but reads time out, or it is reachable but reported as not
+    serving."""
     NO_LEADER = "no leader"
     UNRESPONSIVE = "unresponsive"
     DOWN = "down"
@@ -44,7 +45,7 @@ class Endpoint:
 
     @property
     def uses_tls(self) -> bool:
-        """Whether the member requires TLS."""
+        """Return whether the member requires TLS."""
         return self.url.startswith("https:")
 
 
@@ -59,7 +60,7 @@ class Health:
 
     @property
     def passing(self) -> bool:
-        """Whether clients can use the member."""
+        """Return whether clients can use the member."""
         return self.condition in (Condition.SERVING, Condition.REACHABLE)
 
 
@@ -77,23 +78,28 @@ class Routes:
 
 
 def endpoints_of(cluster: Cluster | None) -> tuple[Endpoint, ...]:
-    """The endpoints of all voters."""
+    """Return the endpoints of all voters, or none if there is no cluster."""
     voters = cluster.voters if cluster else ()
-    return tuple(Endpoint(member_id=v.id, url=url) for v in voters for url in v.client_urls)
+    return tuple(
+        Endpoint(member_id=voter.id, url=url) for voter in voters for url in voter.client_urls
+    )
 
 
-def after_check(before: Health | None, condition: Condition, now: float) -> Health:
-    """Extend the series of checks, or start a new one."""
+def updated_health(previous: Health | None, condition: Condition, now: float) -> Health:
+    """Return an endpoint's health after a check with the result `condition`.
+
+    A new series of checks begins when the endpoint changes between passing and failing.
+    """
     health = Health(condition=condition, first_at=now, last_at=now)
-    if before is None or before.passing != health.passing:
+    if previous is None or previous.passing != health.passing:
         return health
-    return Health(condition=condition, first_at=before.first_at, last_at=now)
+    return Health(condition=condition, first_at=previous.first_at, last_at=now)
 
 
 def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
-    """Whether a member failed its checks for `seconds` during which another passed all of its own.
+    """Return whether a member failed its checks for `seconds` while another passed all of its own.
 
-    This is never true because of an election, in which all members fail together.
+    An election never makes this true, because all members fail together during it.
     """
     return not health.passing and any(
         min(health.last_at, other.last_at) - max(health.first_at, other.first_at) >= seconds
@@ -102,27 +108,34 @@ def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
     )
 
 
-def is_bad(health: Health, checks: Checks) -> bool:
-    """Whether the member's clients should reconnect to another member."""
+def should_disconnect(health: Health, checks: Checks) -> bool:
+    """Return whether the member's clients should be disconnected, so that they use another one."""
     degraded = health.condition is Condition.DEGRADED
-    return failed_alone(health, checks, LONG_TOLERANCE if degraded else TOLERANCE)
+    return failed_alone(health, checks, LONG_TOLERANCE_SECONDS if degraded else TOLERANCE_SECONDS)
 
 
-def in_doubt(checks: Checks) -> bool:
-    """Whether a member fails its checks, and is not yet known to be bad."""
-    return any(not health.passing and not is_bad(health, checks) for health in checks.values())
+def has_unconfirmed_failure(checks: Checks) -> bool:
+    """Return whether a member fails its checks, but its clients are not to be disconnected yet."""
+    return any(
+        not health.passing and not should_disconnect(health, checks) for health in checks.values()
+    )
 
 
 def routes(checks: Checks, avoided: Set[str]) -> Routes:
-    """Route to the best members that there are.
+    """Return the endpoints that get new connections, and those that keep their connections.
 
-    The scheduler advises against the member IDs in `avoided`.  That never blocks clients, because
-    the scheduler may be the one that is cut off.  Nor does a cluster that is only slow.
+    The scheduler advises against the member IDs in `avoided`.  They are still used if no other
+    member passes, because the scheduler may be the one that is cut off.  Degraded members are the
+    last resort, so that a cluster that is only slow does not block clients.
     """
     passing = [endpoint for endpoint, health in checks.items() if health.passing]
     preferred = [endpoint for endpoint in passing if endpoint.member_id not in avoided]
-    degraded = [e for e, health in checks.items() if health.condition is Condition.DEGRADED]
+    degraded = [
+        endpoint for endpoint, health in checks.items() if health.condition is Condition.DEGRADED
+    ]
     return Routes(
         accept=tuple(sorted(preferred or passing or degraded)),
-        keep=frozenset(e for e, health in checks.items() if not is_bad(health, checks)),
+        keep=frozenset(
+            endpoint for endpoint, health in checks.items() if not should_disconnect(health, checks)
+        ),
     )
