@@ -79,7 +79,8 @@ def shown_seconds(value: float) -> str:
 
 def duration(value: float) -> str:
     """Format `value` seconds in the two largest units, as kubectl does: 47s, 5m25s, 3h2m, 12d."""
-    remaining, parts = max(0, int(value)), list[str]()
+    remaining = max(0, int(value))
+    parts = list[str]()
     for unit_seconds, unit in ((86400, "d"), (3600, "h"), (60, "m"), (1, "s")):
         count, remaining = divmod(remaining, unit_seconds)
         if count or parts:

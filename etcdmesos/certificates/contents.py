@@ -126,7 +126,8 @@ def of_scheduler(*, places: Iterable[str], now: float, lifetime: float) -> Conte
 
 def _split_hosts(hosts: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Split `hosts` into IP addresses and host names.  Drop duplicates and unusable names."""
-    addresses, names = [], []
+    addresses = []
+    names = []
     for host in dict.fromkeys(hosts):
         try:
             addresses.append(str(ipaddress.ip_address(host)))

@@ -25,8 +25,12 @@ LEAF = struct.Struct("<IIII")
 """Flags, offset of the key from this element, length of the key, length of the value."""
 BUCKET = struct.Struct("<QQ")
 """Root page (0 if the page follows inline), sequence."""
-MAGIC, VERSION = 0xED0CDAED, 2
-IS_BRANCH, IS_LEAF, IS_META = 1, 2, 4
+MAGIC = 0xED0CDAED
+VERSION = 2
+# The kinds of page.
+IS_BRANCH = 1
+IS_LEAF = 2
+IS_META = 4
 IS_BUCKET = 1
 """The flag of a leaf's element whose value is a bucket."""
 DEEPEST = 64
@@ -111,12 +115,18 @@ def span(leaf: bytes) -> tuple[bytes, bytes]:
     last_element_offset = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
     if last_element_offset + LEAF.size > len(leaf):
         raise damaged("a page has too many entries")
-    _, first, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
-    _, last, last_size, value_size = LEAF.unpack_from(leaf, last_element_offset)
-    first, last = first + PAGE.size, last + last_element_offset
-    if last + last_size + value_size > len(leaf) or first > last or not (first_size and last_size):
+    # An element stores the distance from itself to its name.
+    _, first_distance, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
+    _, last_distance, last_size, value_size = LEAF.unpack_from(leaf, last_element_offset)
+    first_offset = first_distance + PAGE.size
+    last_offset = last_distance + last_element_offset
+    overruns_page = last_offset + last_size + value_size > len(leaf)
+    has_empty_name = not (first_size and last_size)
+    if overruns_page or first_offset > last_offset or has_empty_name:
         raise damaged("an entry does not fit its page")
-    return leaf[first : first + first_size], leaf[last : last + last_size]
+    return leaf[first_offset : first_offset + first_size], leaf[
+        last_offset : last_offset + last_size
+    ]
 
 
 def _element_table(page: bytes) -> bytes:
@@ -132,12 +142,14 @@ def _element_table(page: bytes) -> bytes:
 
 def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
     """Encode a leaf page without its header.  `parts` alternates between names and values."""
-    sizes, table_size = list(map(len, parts)), len(parts) // 2 * LEAF.size
+    sizes = list(map(len, parts))
+    table_size = len(parts) // 2 * LEAF.size
     name_offsets = list(accumulate(sizes, initial=table_size))[:-1:2]
     # Fill the table of LEAF elements by column, because a loop over them takes twice as long.
     table = [flags] * (2 * len(parts))
-    table[1::4] = map(sub, name_offsets, range(0, table_size, LEAF.size))
-    table[2::4], table[3::4] = sizes[::2], sizes[1::2]
+    table[1::4] = map(sub, name_offsets, range(0, table_size, LEAF.size))  # distances to the names
+    table[2::4] = sizes[::2]  # sizes of the names
+    table[3::4] = sizes[1::2]  # sizes of the values
     return struct.pack(f"<{len(table)}I", *table) + b"".join(parts)
 
 

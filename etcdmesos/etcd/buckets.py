@@ -18,9 +18,11 @@ AUTH = b"auth"
 USERS = (AUTH, b"authRoles", b"authUsers")
 
 # Names in META; their values are written like the names in KEYS.
-SCHEDULED_COMPACTION, FINISHED_COMPACTION = b"scheduledCompactRev", b"finishedCompactRev"
+SCHEDULED_COMPACTION = b"scheduledCompactRev"
+FINISHED_COMPACTION = b"finishedCompactRev"
 # Names in AUTH.
-AUTH_ENABLED, AUTH_REVISION = b"authEnabled", b"authRevision"
+AUTH_ENABLED = b"authEnabled"
+AUTH_REVISION = b"authRevision"
 
 NAME = struct.Struct(">QcQ")
 """The name of an entry in KEYS: revision, SEPARATOR, position within the revision."""

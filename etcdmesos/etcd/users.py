@@ -18,5 +18,6 @@ class Users(NamedTuple):
 
     def differs_from(self, other: "Users") -> bool:
         """Return whether the two states differ in a field that is known for both."""
-        revisions, enabled = {self.revision, other.revision}, {self.enabled, other.enabled}
-        return len(revisions - {0}) > 1 or len(enabled - {None}) > 1
+        known_revisions = {self.revision, other.revision} - {0}
+        known_enabled = {self.enabled, other.enabled} - {None}
+        return len(known_revisions) > 1 or len(known_enabled) > 1

@@ -188,9 +188,9 @@ def choose(answers: Answers, *, counts: str, found: str) -> Cluster:
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
-    outdated = bool(found) and (
-        counts not in ("", found) or (bool(cluster_ids) and found not in cluster_ids)
-    )
+    another_is_current = counts not in ("", found)
+    only_others_respond = bool(cluster_ids) and found not in cluster_ids
+    outdated = bool(found) and (another_is_current or only_others_respond)
     raise NotFound(_not_found_reason(answers, cluster_ids, wanted_id), outdated=outdated)
 
 

@@ -61,10 +61,9 @@ def mounts_to_reach(sandbox: str, agent_id: str, framework_id: str) -> tuple[str
     match = _SANDBOX_PATH.fullmatch(sandbox)
     if match is None:
         return ()
-    agents_dir, framework_dir = (
-        f"{match['work_dir']}slaves",
-        f"{agent_id}/frameworks/{framework_id}",
-    )
+    agents_dir = f"{match['work_dir']}slaves"
+    framework_dir = f"{agent_id}/frameworks/{framework_id}"
+    # If the agent or the framework has a new ID, only `agents_dir` contains both sandboxes.
     return (f"{agents_dir}/{framework_dir}" if match["framework"] == framework_dir else agents_dir,)
 
 

@@ -95,8 +95,10 @@ class JsonPieces:
         `opened(path, is_object)` is called for each object or array that the parser enters, and
         `piece(path, value)` for each piece.
         """
-        self._on_opened, self._on_piece = opened, piece
-        self._depths, self._depth = depths, depth
+        self._on_opened = opened
+        self._on_piece = piece
+        self._depths = depths
+        self._depth = depth
         self._utf8 = codecs.getincrementaldecoder("utf-8")("surrogateescape")
         self._text = ""
         self._may_have_surrogates = False

@@ -86,7 +86,8 @@ GPUS = "GPUs"
 """By default, masters keep agents with GPUs for the frameworks that use them."""
 _REQUIRED_LISTS = frozenset({"slaves", "frameworks"})
 _FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
-_CURRENT_TASK_KEYS, _COMPLETED_TASKS_KEY = ("tasks", "unreachable_tasks"), "completed_tasks"
+_CURRENT_TASK_KEYS = ("tasks", "unreachable_tasks")
+_COMPLETED_TASKS_KEY = "completed_tasks"
 _USED_RESOURCES_KEY = "used_resources"
 _SCALAR_RESOURCES = ("cpus", "mem", "disk")
 
@@ -268,7 +269,8 @@ class QuotaReading:
     def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("roles",) and value["name"] == self._role:
             quota = value.get("quota", {})
-            limit, used = quota.get("limit", {}), quota.get("consumed", {})
+            limit = quota.get("limit", {})
+            used = quota.get("consumed", {})
             self._quota_left = {name: limit[name] - used.get(name, 0.0) for name in limit}
 
 
@@ -290,7 +292,8 @@ class LabelledFrameworks:
 
     def __init__(self, label: str, name_prefix: str) -> None:
         """Match frameworks by `name_prefix`, or by a current or completed task with `label`."""
-        self._label, self._name_prefix = label, name_prefix
+        self._label = label
+        self._name_prefix = name_prefix
         depths = {"frameworks": 4, "completed_frameworks": 4}
         self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._saw_frameworks = False

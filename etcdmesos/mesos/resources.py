@@ -115,7 +115,8 @@ def sums(resources: Iterable[Resource]) -> Sums:
 
 def _count_ports(ranges: list[PortRange]) -> int:
     """Return the number of distinct ports other than 0 in `ranges`, which may overlap."""
-    count, highest_counted = 0, 0
+    count = 0
+    highest_counted = 0
     for span in sorted(ranges, key=_begin) if len(ranges) > 1 else ranges:
         count += max(0, span.end - max(highest_counted, span.begin - 1))
         highest_counted = max(highest_counted, span.end)
@@ -331,6 +332,7 @@ def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
     """Return `resources` with scalars of the same name and tags added up, as Mesos offers them."""
     result: list[Resource] = []
     for resource in resources:
+        # Port ranges are not scalars, and a MOUNT disk can only be used whole.
         keep_separate = (
             resource.ranges
             or resource.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT"
@@ -340,7 +342,8 @@ def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
             for i, other in enumerate(result)
             if (other.name, other.tags) == (resource.name, resource.tags)
         )
-        if (index := None if keep_separate else next(same_kind, None)) is None:
+        index = None if keep_separate else next(same_kind, None)
+        if index is None:
             result.append(resource)
         else:
             result[index] = evolve(resource, amount=result[index].amount + resource.amount)

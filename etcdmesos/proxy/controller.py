@@ -27,7 +27,8 @@ def take_cluster(context: Context, event: proxy.ClusterFound) -> Context:
 
     A front that syncs the member list learns of the change itself, and so needs no restart.
     """
-    cluster, running = event.cluster, context.model.running
+    cluster = event.cluster
+    running = context.model.running
     if running is not None and _front_has_followed(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
@@ -90,7 +91,8 @@ def note_failure(
 
     The delay doubles with each front in a row that fails soon after its start.
     """
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = model.settings
     assert model.running is not None
     was_stable = context.now - model.running.since >= settings.settled
     failures = 0 if was_stable else model.failures + 1
@@ -112,7 +114,8 @@ def note_check(
     context: Context, event: proxy.FrontChecked | CommandFailed[proxy.CheckFront]
 ) -> Context:
     """Count the health checks that the front fails in a row while the cluster responds."""
-    model, running = context.model, context.model.running
+    model = context.model
+    running = model.running
     check = event.command if isinstance(event, CommandFailed) else event
     if running is None or running.run != check.run:
         return context
@@ -131,9 +134,11 @@ def note_member(
     """Store the result of a member's check."""
     model = context.model
     if isinstance(event, CommandFailed):
-        endpoint, condition = event.command.endpoint, Condition.DOWN
+        endpoint = event.command.endpoint
+        condition = Condition.DOWN
     else:
-        endpoint, condition = event.endpoint, event.condition
+        endpoint = event.endpoint
+        condition = event.condition
     if endpoint not in routing.endpoints_of(model.cluster):
         return context
     # If the proxy can only test the connection, it relies on the scheduler's report.
@@ -175,7 +180,9 @@ def out_of_place(context: Context) -> bool:
 
 def _restart_reason(model: Model) -> str:
     """Return why the front must be restarted, or "" if it can keep running."""
-    cluster, running, settings = model.cluster, model.running, model.settings
+    cluster = model.cluster
+    running = model.running
+    settings = model.settings
     assert running is not None
     if cluster is None:
         return f"stopping the front: {model.why}"
@@ -225,8 +232,11 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
 
 def start_front(context: Context) -> Context:
     """Start an etcd front for the current cluster, without the members that keep failing."""
-    model, now = context.model, context.now
-    cluster, front, run = model.cluster, model.settings.front, model.runs + 1
+    model = context.model
+    now = context.now
+    cluster = model.cluster
+    front = model.settings.front
+    run = model.runs + 1
     assert cluster is not None
     omitted = _members_to_omit(model, cluster)
     used_members = cluster.without(omitted)
@@ -255,10 +265,8 @@ def stop_front(context: Context) -> Context:
     model = context.model
     if _front_is_unhealthy(model):
         context = context.update(by_scheme=not model.by_scheme)
-    kill_at, remark = (
-        context.now + model.settings.grace,
-        "" if model.ending else _restart_reason(model),
-    )
+    kill_at = context.now + model.settings.grace
+    remark = "" if model.ending else _restart_reason(model)
     stop_signal = model.ending or signal.SIGTERM
     return context.update(kill_at=kill_at, remark=remark).ask(
         proxy.SignalFront(run=model.runs, signal=stop_signal)
@@ -279,7 +287,8 @@ def await_start(context: Context) -> Context:
 
 def check_front(context: Context) -> Context:
     """Periodically send a health check through the front."""
-    model, running = context.model, context.model.running
+    model = context.model
+    running = model.running
     assert running is not None
     due_at = running.checked_at + model.settings.check_every
     if context.now < due_at:
@@ -290,7 +299,8 @@ def check_front(context: Context) -> Context:
 
 def check_members(context: Context) -> Context:
     """Check each member periodically, and more often while a failure is not yet confirmed."""
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = model.settings
     urgent = routing.has_unconfirmed_failure(model.checks)
     interval = settings.member_check_again if urgent else settings.member_check_every
     checks = (

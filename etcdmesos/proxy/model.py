@@ -55,7 +55,7 @@ class Front:
             # The v2 proxy always uses the addresses that the members advertise.  A loopback address
             # would make it connect to this machine, or even to itself.
             return FrontKind.GATEWAY
-        return self.with_users or self.kind if cluster.has_users else self.kind
+        return (self.with_users or self.kind) if cluster.has_users else self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
         """Return the arguments that start etcd as a front for `cluster`.
@@ -122,7 +122,8 @@ def proves_well(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -
     grpc-proxy gives that reason from etcd 3.5 on, and no reason before that.
     """
     forwarded = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
-    has_reason, access_denied = b'"reason"' in body, lacks_access(body.decode(errors="replace"))
+    has_reason = b'"reason"' in body
+    access_denied = lacks_access(body.decode(errors="replace"))
     return status == 200 or forwarded or (has_users and (access_denied or not has_reason))
 
 
