@@ -19,7 +19,7 @@ class Expiry:
     trusted_until: float
     """The last loaded CA certificate that verifies the member's own expires at this time."""
     authorities: tuple[str, ...] = ()
-    """These are the fingerprints of all CA certificates that etcd has loaded."""
+    """The fingerprints of all CA certificates that etcd has loaded."""
 
     @property
     def usable_until(self) -> float:

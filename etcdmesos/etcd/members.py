@@ -154,7 +154,7 @@ class FoundMember:
     """The URL at which it responded: one that the operator gave, or one that it advertises."""
     learner: bool = False
     health: MemberHealth | None = None
-    """Its status, or None if it did not respond."""
+    """The member's status, or None if it did not respond."""
     failure: str = field(default="", converter=cut)
     """Why it did not respond."""
     peer_failure: str = field(default="", converter=cut)
@@ -164,7 +164,7 @@ class FoundMember:
     options: Mapping[str, str] = {}
     """The options that it was started with, by name, as far as they are reported or measured."""
     quota: int = 0
-    """Its effective quota in bytes; negative if it has none, 0 if that is unknown."""
+    """The member's effective quota in bytes; negative if it has none, 0 if that is unknown."""
     v2: V2Api = V2Api.OFF
     unmeasured: str = field(default="", converter=cut)
     """Why `quota` and `v2` could not be read; "" if they could."""

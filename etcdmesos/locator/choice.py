@@ -38,7 +38,7 @@ class Cluster:
     cluster_id: str
     """etcd's cluster ID, as 16 hex digits.  A different ID means a different cluster and data."""
     voters: tuple[Voter, ...]
-    """There is at least one voter.  They are sorted by ID."""
+    """The voters, sorted by ID.  A cluster that was found has at least one."""
     has_users: bool = False
     """Whether etcd's authentication is enabled, so that clients must log in."""
     server_name: str = ""
@@ -68,14 +68,16 @@ class Cluster:
             has_users=bool(listing.refusal),
         )
 
-    def reached_at(self, told: Mapping[str, str]) -> Self:
+    def reached_at(self, announced_urls: Mapping[str, str]) -> Self:
         """Return the cluster with loopback client URLs replaced by ones that work elsewhere.
 
         etcd advertises localhost by default, but on a client's machine another server may listen
-        there.  A voter that has no other URL gets its URL from `told`, which has the scheduler's
-        URLs by member ID, or else the host of its peer URL.
+        there.  A voter that has no other URL gets the one that the scheduler announced for its ID,
+        or else the host of its peer URL.
         """
-        voters = tuple(_with_remote_urls(voter, told.get(voter.id, "")) for voter in self.voters)
+        voters = tuple(
+            _with_remote_urls(voter, announced_urls.get(voter.id, "")) for voter in self.voters
+        )
         return evolve(self, voters=voters, as_listed=voters == self.voters)
 
     def without(self, ids: Collection[str]) -> Self:

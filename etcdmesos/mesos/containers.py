@@ -24,7 +24,7 @@ class Container:
     image: str
     """The name of a Docker image."""
     mounts: tuple[str, ...] = ()
-    """These directories of the agent are mounted writable, at the same paths."""
+    """The agent's directories that are mounted writable in the container, at the same paths."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the container as a ContainerInfo of the v1 API."""

@@ -73,11 +73,12 @@ class MasterState:
     frameworks: tuple[ListedFramework, ...]
     """The frameworks that have the requested name and have not completed."""
     withheld: Mapping[str, str] = {}
-    """For each agent whose resources the master never offers to us, the reason, for display."""
+    """The agents whose resources the master does not offer to us, each with a reason for
+    display."""
     quota_left: Mapping[str, float] = {}
     """How much our role could still get of the resources for which it has a limit."""
     idle_volumes: tuple[Offer, ...] = ()
-    """For each connected agent that has any, our role's persistent volumes that no task uses."""
+    """Our role's persistent volumes that no task uses, as an offer per connected agent."""
     unrelated_frameworks: frozenset[str] = frozenset()
     """The IDs of the frameworks that were torn down, or have another name."""
 

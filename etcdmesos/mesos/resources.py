@@ -35,7 +35,7 @@ def _is_plain(resource: Resource) -> bool:
 
 
 MEMBER_LABEL = "etcd-mesos/member"
-"""The key of the label that marks a reservation for one member."""
+"""The key of the label that marks a reservation for a member."""
 
 
 @frozen(kw_only=True)
@@ -53,7 +53,7 @@ class Resource:
     tags: Json
     plain: bool = field(default=Factory(_is_plain, takes_self=True), repr=False)
     """Whether any of our tasks may use it.  This is False for volumes, separate disks, revocable
-    resources, and resources that are reserved for one member."""
+    resources, and resources that are reserved for a member."""
 
     @classmethod
     def from_json(cls, data: Json) -> Resource:
