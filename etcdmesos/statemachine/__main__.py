@@ -1,6 +1,6 @@
-"""Checks charts and draws them: `python -m etcdmesos.statemachine failover.yaml`.
+"""Validates charts and generates their pages: `python -m etcdmesos.statemachine failover.yaml`.
 
-The page goes beside the chart, as failover.md, and nothing else is written.
+The page is written next to the chart, as failover.md.  Nothing else is written.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from etcdmesos.statemachine.picture import markdown
 
 
 def main() -> None:
-    """Exit status 1 if a chart has a mistake, or its page is out of date with --check."""
+    """Process the charts.  Exit with status 1 if one is invalid, or --check finds a stale page."""
     parser = argparse.ArgumentParser(
         prog="python -m etcdmesos.statemachine",
         description="validate charts, and generate a Markdown page next to each one",
@@ -25,21 +25,25 @@ def main() -> None:
         "--check", action="store_true", help="write nothing, and fail if a page is out of date"
     )
     arguments = parser.parse_args()
-    mistakes = [said for chart in arguments.charts if (said := _draw(chart, arguments.check))]
-    if mistakes:
-        sys.exit("\n".join(mistakes))
+    errors = [
+        error
+        for chart in arguments.charts
+        if (error := _write_or_check_page(chart, arguments.check))
+    ]
+    if errors:
+        sys.exit("\n".join(errors))
 
 
-def _draw(chart: Path, check: bool) -> str:
-    """What is wrong, in one line; "" if nothing is."""
+def _write_or_check_page(chart: Path, check: bool) -> str:
+    """Write the chart's page, or with `check` only compare it.  Return an error message, or ""."""
     page = chart.with_suffix(".md")
     if page == chart:
         return f"{chart}: is a Markdown page, not a chart"
     try:
-        drawn = markdown(parse(chart.read_text(encoding="utf-8"), str(chart)))
+        content = markdown(parse(chart.read_text(encoding="utf-8"), str(chart)))
         if not check:
-            page.write_text(drawn, encoding="utf-8")
-        elif not page.is_file() or page.read_text(encoding="utf-8") != drawn:
+            page.write_text(content, encoding="utf-8")
+        elif not page.is_file() or page.read_text(encoding="utf-8") != content:
             return f"{page}: is out of date: run this without --check"
     except BadChart as error:
         return str(error)

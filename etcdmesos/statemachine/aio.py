@@ -1,4 +1,4 @@
-"""Runs a controller on asyncio: the runtime is awaited, and coroutines carry out the commands."""
+"""Runs a controller on asyncio: the runtime is awaited, and coroutines execute the commands."""
 
 from __future__ import annotations
 
@@ -21,13 +21,15 @@ R = TypeVar("R")
 A = TypeVar("A")
 
 FOR_THE_STORE = (Save, Read, *STORE_COMMANDS)
+"""The requests that call the store.  They may block, so they run in a thread."""
 
 
 class AsyncRuntime(BaseRuntime[M, R]):
     """A Runtime whose `run` is a coroutine.  The store is called in a thread, so it may block."""
 
     _async_ports: tuple[AsyncPort[Command], ...] = ()
-    _waiting: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
+    _wakeup: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
+    """The event loop of `run`, and the flag that tells it that an event was posted."""
 
     def attach(self, port: CommandPort[Command]) -> None:
         """Route commands to `port`.  Raises ValueError if another port handles one of them."""
@@ -36,19 +38,19 @@ class AsyncRuntime(BaseRuntime[M, R]):
             self._async_ports = (*self._async_ports, port)
 
     async def run(self, first: Event | None = None) -> int:
-        """Run until the core asks for Exit, or `stop` is called, and return the status.
+        """Run until the core sends Exit or `stop` is called, and return the exit status.
 
-        The ports and the store are closed on the way out, also if the task is cancelled.
+        The ports and the store are closed before this returns, also if the task is cancelled.
         """
         posted = asyncio.Event()
-        self._waiting = (asyncio.get_running_loop(), posted)
+        self._wakeup = (asyncio.get_running_loop(), posted)
         self.post(first or TimerFired())
         try:
-            while self._status is None:
-                if (event := await self._next(posted)) is None:
+            while self._exit_status is None:
+                if (event := await self._next_event(posted)) is None:
                     return 0
-                await self._take(event)
-            return self._status
+                await self._process_event(event)
+            return self._exit_status
         finally:
             try:
                 await asyncio.gather(*(port.cancel_commands() for port in self._async_ports))
@@ -56,14 +58,15 @@ class AsyncRuntime(BaseRuntime[M, R]):
                 await _in_thread(self._close)
 
     def _put(self, event: Event | None) -> None:
+        """Queue an event, or None to stop, and wake `run`.  Any thread may call this."""
         super()._put(event)
-        if self._waiting is not None:
-            loop, posted = self._waiting
+        if self._wakeup is not None:
+            loop, posted = self._wakeup
             with suppress(RuntimeError):  # the event loop is closed
                 loop.call_soon_threadsafe(posted.set)
 
-    async def _next(self, posted: asyncio.Event) -> Event | None:
-        """The next event, TimerFired if the timer expires first, or None to stop."""
+    async def _next_event(self, posted: asyncio.Event) -> Event | None:
+        """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
         await asyncio.sleep(0)  # a full queue must not starve other tasks
         if self._loop.urgent:
             return self._loop.urgent.popleft()
@@ -75,21 +78,29 @@ class AsyncRuntime(BaseRuntime[M, R]):
                     await posted.wait()
         return TimerFired() if self._events.empty() else self._events.get()
 
-    async def _take(self, event: Event) -> None:
-        turn, answer = self._begin(event), None
+    async def _process_event(self, event: Event) -> None:
+        """Run one step, and execute each request that it yields."""
+        turn, response = self._start_turn(event), None
         with suppress(StopIteration):
             while True:
-                asked = turn.send(answer)
-                blocks = isinstance(asked, FOR_THE_STORE)
-                answer = await _in_thread(self._do, asked) if blocks else self._do(asked)
-        self._taken_at = None
+                request = turn.send(response)
+                may_block = isinstance(request, FOR_THE_STORE)
+                response = (
+                    await _in_thread(self._execute, request)
+                    if may_block
+                    else self._execute(request)
+                )
+        self._event_started_at = None
 
 
 async def _in_thread(function: Callable[..., A], *arguments: Any) -> A:
-    """Wait for the call even if cancelled, so that the store is never closed during a save."""
-    thread = ThreadPoolExecutor(1)  # slow commands may fill the default executor
-    call = asyncio.get_running_loop().run_in_executor(thread, function, *arguments)
-    thread.shutdown(wait=False)
+    """Call `function` in a new thread, and return its result.
+
+    This waits for the call even if cancelled, so that the store is never closed during a save.
+    """
+    executor = ThreadPoolExecutor(1)  # slow commands may fill the default executor
+    call = asyncio.get_running_loop().run_in_executor(executor, function, *arguments)
+    executor.shutdown(wait=False)
     try:
         return await asyncio.shield(call)
     finally:
@@ -106,7 +117,7 @@ class Coroutines:
         post: Post[Event],
         functions: Mapping[type[Any], Callable[[Any], Awaitable[Event | None] | Event | None]],
     ) -> None:
-        """`functions` has one for each class of commands.  None of them may block."""
+        """Create a port with a function for each class of command.  None of them may block."""
         self.carries_out: tuple[type, ...] = tuple(functions)
         self._post = post
         self._functions = functions
@@ -116,7 +127,7 @@ class Coroutines:
         """Start a task for `command`."""
         task = asyncio.create_task(self._carry_out(command), name=type(command).__name__)
         self._tasks[task] = command
-        task.add_done_callback(self._report)
+        task.add_done_callback(self._post_outcome)
 
     async def cancel_commands(self) -> None:
         """Cancel all commands in progress, and give them a few seconds to clean up."""
@@ -126,13 +137,15 @@ class Coroutines:
             await asyncio.wait(self._tasks, timeout=Functions.close_seconds)
 
     def close(self) -> None:
-        """Nothing is left to release."""
+        """Do nothing, because `cancel_commands` has already stopped the tasks."""
 
     async def _carry_out(self, command: Command) -> Event:
+        """Call the command's function, and return the event for its result."""
         result = self._functions[type(command)](command)
         return result_event(command, await result if isawaitable(result) else result)
 
-    def _report(self, task: asyncio.Task[Event]) -> None:
+    def _post_outcome(self, task: asyncio.Task[Event]) -> None:
+        """Post the event for a command whose task has finished, failed or been cancelled."""
         command = self._tasks.pop(task)
         if task.cancelled():
             self._post(CommandUnknown(command=command, reason="the task was cancelled"))

@@ -1,8 +1,8 @@
-"""Commands that are asked for once, however often a state says that it wants them; and how long to
-wait before what has failed is tried again.
+"""Tracks the commands that `StepContext.ask` has requested, and computes retry delays.
 
-`StepContext.ask` keeps in the model what is under way, so it is not asked for again; what has
-failed waits, each time longer.  Pure.
+A state requests its commands again after every event.  The model therefore remembers each request,
+so that a command is not sent again while it is in progress, and a failed command waits longer
+before each retry.  All functions here are pure.
 """
 
 from __future__ import annotations
@@ -17,130 +17,154 @@ from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, 
 
 @frozen(kw_only=True)
 class Asked:
-    """A command that was asked for, and is under way or to be asked for again."""
+    """A requested command that is in progress, or has completed and may be sent again."""
 
     command: Command
     under_way: bool = True
+    """Whether the command is in progress: it was requested, and its outcome has not arrived."""
     every: float | None = None
-    """Seconds until it is wanted again after it was carried out; None: it is not."""
+    """The seconds between a success and the next round, or None if the command is not repeated."""
     ended_at: float = float("-inf")
     failures: int = 0
-    """In a row, with or without an answer."""
+    """The number of consecutive attempts that failed or had an unknown outcome."""
     reason: str = ""
-    """Of the last failure."""
+    """The reason for the last failure."""
 
     def due_at(self, every: float | None) -> float:
-        """When to ask for it again, given that it has ended."""
-        kind = self.command
-        pause = doubling(kind.first_pause, kind.longest_pause, self.failures)
+        """Return when the command may be sent again, after its last attempt has completed."""
+        command = self.command
+        delay = doubling(command.first_pause, command.longest_pause, self.failures)
         if every is not None:
-            pause = min(pause, every) if self.failures else every
-        return self.ended_at + pause
+            delay = min(delay, every) if self.failures else every
+        return self.ended_at + delay
 
 
 def find(asked: Iterable[Asked], command: Command) -> Asked | None:
-    """What is known of `command`, if it was asked for."""
-    return next((one for one in asked if one.command == command), None)
+    """Return the entry for `command`, or None if it was not requested."""
+    return next((request for request in asked if request.command == command), None)
 
 
 def under_way(asked: Iterable[Asked]) -> tuple[Command, ...]:
-    """The commands of which nobody has heard yet how they ended, for the record.
+    """Return the commands in progress that must be saved in the record.
 
-    Without those that are asked for again and again: a save for each would be a save for nothing.
+    Repeated commands are left out, because each round would cause a useless save.
     """
-    return tuple(one.command for one in asked if one.under_way and one.every is None)
+    return tuple(
+        request.command for request in asked if request.under_way and request.every is None
+    )
 
 
 def interrupted(commands: Iterable[Command]) -> tuple[Asked, ...]:
-    """What was under way when the process died, for the model of the next one.
+    """Return the entries for the commands that were in progress when the last process exited.
 
-    Nobody knows whether it was carried out, so it is asked for again as soon as a state wants it.
+    Their outcome is unknown, so each is sent again as soon as a state requests it.
     """
     reason = "the process exited before the outcome was known"
-    return tuple(Asked(command=one, under_way=False, reason=reason) for one in commands)
+    return tuple(Asked(command=command, under_way=False, reason=reason) for command in commands)
 
 
 def begun(
     asked: tuple[Asked, ...], command: Command, every: float | None = None
 ) -> tuple[Asked, ...]:
-    """`asked` with `command` under way, which was not."""
-    known = find(asked, command)
-    others = tuple(one for one in asked if one is not known)
-    return (*others, evolve(known or Asked(command=command), under_way=True, every=every))
+    """Return `asked` with `command` marked as in progress.  It keeps its count of failures."""
+    previous = find(asked, command)
+    others = tuple(request for request in asked if request is not previous)
+    return (*others, evolve(previous or Asked(command=command), under_way=True, every=every))
 
 
 def ended_by(asked: Iterable[Asked], event: Event) -> Asked | None:
-    """The command that `event` brings to its end, if that was asked for.
+    """Return the entry of the command in progress that `event` completes, or None.
 
-    An observation says by its class which kind it ends.  Of several it is the one that agrees with
-    it in all fields that both have.  A command with an `order_key` must always agree with it.
+    An outcome names its command.  An observation names only a class, in `ends`.  If several
+    commands of that class are in progress, it completes the one that matches it in all shared
+    fields.  A command with an `order_key` must always match.
     """
     command = getattr(event, "command", None)
-    alive = [one for one in asked if one.under_way]
+    in_progress = [request for request in asked if request.under_way]
     if isinstance(command, Command):
-        return find(alive, command)
-    of_kind = [one for one in alive if isinstance(one.command, event.ends)]
-    if len(of_kind) > 1 or any(one.command.order_key is not None for one in of_kind):
-        of_kind = [one for one in of_kind if _answers(one, event)]
-    return of_kind[0] if of_kind else None
+        return find(in_progress, command)
+    candidates = [request for request in in_progress if isinstance(request.command, event.ends)]
+    if len(candidates) > 1 or any(request.command.order_key is not None for request in candidates):
+        candidates = [request for request in candidates if _matches_observation(request, event)]
+    return candidates[0] if candidates else None
 
 
-def _answers(one: Asked, event: Event) -> bool:
-    """Whether `event` is an observation in which that command may have ended."""
-    command = one.command
+def _matches_observation(request: Asked, event: Event) -> bool:
+    """Return whether `event` completes this class of command and equals it in all shared fields."""
+    command = request.command
     if not isinstance(command, event.ends):
         return False
-    shared = {one.name for one in fields(type(command))} & {one.name for one in fields(type(event))}
+    shared = {f.name for f in fields(type(command))} & {f.name for f in fields(type(event))}
     return all(getattr(command, name) == getattr(event, name) for name in shared)
 
 
 def ended(asked: tuple[Asked, ...], known: Asked, event: Event, now: float) -> tuple[Asked, ...]:
-    """`asked` once `event` has said how `known` ended.
+    """Return `asked` after `event` has completed the command of the entry `known`.
 
-    What has ended is forgotten once nobody has asked for it again for a long time.  Where several
-    may have ended in an observation, all may be asked for again: if the others waited for their own
-    ends, one whose end was taken for that of another would be under way for ever.
+    A successful command is dropped unless it is repeated, and so are stale entries.
+
+    If an observation matches several commands, all of them count as completed and may be sent
+    again.  Otherwise, a command whose observation was attributed to another one would stay in
+    progress forever.
     """
-    others = tuple(one for one in asked if one is not known and not _stale(one, now))
-    over = _over(known, now)
+    others = tuple(
+        request for request in asked if request is not known and not _is_stale(request, now)
+    )
+    completed = _mark_completed(known, now)
     ordered_poll = known.every is not None and known.command.order_key is not None
     if ordered_poll and isinstance(event, CommandUnknown):
         # Release the key before the next round, or a poll that keeps timing out holds it forever.
-        over = _over(known, now + known.command.longest_delay)
+        completed = _mark_completed(known, now + known.command.longest_delay)
     if isinstance(event, CommandFailed | CommandUnknown):
-        return (*others, evolve(over, failures=known.failures + 1, reason=event.reason))
-    alike = [one for one in others if one.under_way and _answers(one, event)]
-    if alike:
-        return (*(_over(one, now) if one in alike else one for one in others), over)
-    return others if known.every is None else (*others, over)
+        return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))
+    also_matching = [
+        request for request in others if request.under_way and _matches_observation(request, event)
+    ]
+    if also_matching:
+        return (
+            *(
+                _mark_completed(request, now) if request in also_matching else request
+                for request in others
+            ),
+            completed,
+        )
+    return others if known.every is None else (*others, completed)
 
 
-def _over(one: Asked, now: float) -> Asked:
-    return evolve(one, under_way=False, ended_at=now, failures=0, reason="")
+def _mark_completed(request: Asked, now: float) -> Asked:
+    """Return `request` as completed at `now`, with no failures."""
+    return evolve(request, under_way=False, ended_at=now, failures=0, reason="")
 
 
-def _stale(one: Asked, now: float) -> bool:
-    longest = max(one.every or 0.0, one.command.longest_pause)
-    return not one.under_way and now > one.ended_at + 2 * longest
+def _is_stale(request: Asked, now: float) -> bool:
+    """Return whether the command completed so long ago that no state still seems to request it."""
+    longest_wait = max(request.every or 0.0, request.command.longest_pause)
+    return not request.under_way and now > request.ended_at + 2 * longest_wait
 
 
-# How long to wait before the next attempt at what has failed.  Pure.
+# Retry delays
 
 
 MOST_DOUBLINGS = 64
-"""Far beyond any wait that is ever set; a float holds no power of two that is much higher."""
+"""The highest exponent of a backoff.  It exceeds any real delay, and keeps a float from
+overflowing."""
 
 
 def doubling(first: float, most: float, failures: int) -> float:
-    """The wait after so many failures in a row, in the unit of `first`: nothing after none, `first`
-    after one, and after each more twice as long, up to `most`."""
+    """Return the exponential backoff after `failures` consecutive failures.
+
+    It is 0 without a failure and `first` after one.  It then doubles each time, up to `most`.
+    """
     if failures < 1:
         return 0.0
     return min(most, first * 2.0 ** min(failures - 1, MOST_DOUBLINGS))
 
 
 def apart(most: float, *names: object) -> float:
-    """A wait between nothing and `most` that follows from `names` alone, and looks drawn: who has
-    others waits for another time, so that those who failed together do not try again together."""
+    """Return a pseudo-random delay between 0 and `most` that depends only on `names`.
+
+    Callers with different names get different delays, so those that failed together do not retry
+    together.
+    """
     digest = hashlib.sha256(repr(names).encode()).digest()
     return most * int.from_bytes(digest[:6], "big") / 2**48

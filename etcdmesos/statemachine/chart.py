@@ -1,10 +1,9 @@
-"""Charts that run, on the library `transitions`.
+"""Runs a chart on the library `transitions`.
 
-A chart says, for every state and every event, what may happen: a transition (conditions, actions,
-perhaps another state), nothing, with the reason, or an error.  Names of conditions and actions
-resolve to Python callables when the chart loads, and a chart with a mistake does not load.  What
-they mean is not known here: they take and return a *context*, whatever the controller using the
-chart makes of it.
+For every state and event, a chart defines a transition, ignores the event, or declares it
+impossible.  The names of conditions and actions are resolved to functions when the chart loads, and
+a chart with a mistake does not load.  These functions take a *context*, and actions return a new
+one.  The controller defines the context, and this module never looks inside it.
 
 `transitions` evaluates the conditions, chooses the transition, and runs the actions.  They are
 `before` callbacks, so that an error leaves the state unchanged.
@@ -32,8 +31,7 @@ Action = Callable[[C], C]
 
 @frozen(kw_only=True)
 class Fired(Generic[C]):
-    """The outcome of one event: the state after it, the context, and the transition made, if
-    any."""
+    """The result of one event: the new state, the new context, and the transition taken, if any."""
 
     state: str
     context: C
@@ -43,7 +41,7 @@ class Fired(Generic[C]):
 class Chart(Generic[C]):
     """A validated chart with its conditions and actions, ready to run.
 
-    Holds no state of its own: the state is an argument, and any number of threads may use it.
+    The current state is an argument of `fire`, so any number of threads may share one chart.
     """
 
     on_transition: Callable[[Transition], None] | None = None
@@ -55,14 +53,13 @@ class Chart(Generic[C]):
         conditions: Mapping[str, Condition[C]],
         actions: Mapping[str, Action[C]],
     ) -> None:
-        """Raises BadChart when a name does not resolve, or a condition or an action is never
-        used."""
+        """Bind the chart.  Raises BadChart if a condition or an action is unknown or never used."""
         _check_names(definition, conditions, actions)
         self.definition = definition
         self.conditions = conditions
         self.actions = actions
-        self._ignored = _cells(definition.ignored)
-        self._impossible = _cells(definition.impossible)
+        self._ignored = _reasons_by_state_and_event(definition.ignored)
+        self._impossible = _reasons_by_state_and_event(definition.impossible)
         self._handled = {(s, t.trigger) for t in definition.transitions for s in t.source}
         self._machine = self.machine(model=None)
 
@@ -75,26 +72,30 @@ class Chart(Generic[C]):
         definition = self.definition
         entries = [
             {
-                "trigger": one.trigger,
-                "source": list(one.source),
-                "dest": one.dest,
-                "conditions": [_asks(name, self.conditions[name]) for name in one.conditions],
-                "before": _acts(one, [self.actions[name] for name in one.before]),
+                "trigger": entry.trigger,
+                "source": list(entry.source),
+                "dest": entry.dest,
+                "conditions": [
+                    _condition_callback(name, self.conditions[name]) for name in entry.conditions
+                ],
+                "before": _actions_callback(entry, [self.actions[name] for name in entry.before]),
             }
-            for one in definition.transitions
+            for entry in definition.transitions
         ]
         return kind(
-            states=[{"name": one, "final": one in definition.final} for one in definition.states],
+            states=[
+                {"name": name, "final": name in definition.final} for name in definition.states
+            ],
             transitions=[*entries, *([event, state, None] for state, event in self._ignored)],
             send_event=True,
             **{"initial": definition.initial, "auto_transitions": False, **options},
         )
 
     def fire(self, state: str, event: str, context: C) -> Fired[C]:
-        """Let `event` happen in `state`.
+        """Process `event` in `state`, and return the new state and context.
 
-        Raises IllegalEvent when the chart calls that impossible, and whatever a condition or an
-        action raises; the caller keeps its old state and context then.
+        Raises IllegalEvent if the chart declares the event impossible.  Errors from a condition or
+        an action propagate, and the caller then keeps its old state and context.
         """
         if (state, event) in self._ignored:
             return Fired(state=state, context=context, transition=None)
@@ -114,7 +115,7 @@ class Chart(Generic[C]):
 
 
 class _Cursor(Generic[C]):
-    """The model of the machine during one event."""
+    """The object that `transitions` uses as its model while it processes one event."""
 
     def __init__(self, state: str, context: C) -> None:
         self.state = state
@@ -122,19 +123,26 @@ class _Cursor(Generic[C]):
         self.last_transition: Transition | None = None
 
 
-def _asks(name: str, condition: Condition[C]) -> Callable[[Any], bool]:
-    def ask(data: Any) -> bool:
-        return bool(condition(data.model.context))  # `transitions` compares the result with True
+def _condition_callback(name: str, condition: Condition[C]) -> Callable[[Any], bool]:
+    """Wrap a condition as a callback for `transitions`."""
 
-    ask.__name__ = name  # for diagrams
-    return ask
+    def evaluate(event_data: Any) -> bool:
+        return bool(
+            condition(event_data.model.context)
+        )  # `transitions` compares the result with True
+
+    evaluate.__name__ = name  # for diagrams
+    return evaluate
 
 
-def _acts(transition: Transition, actions: list[Action[C]]) -> Callable[[Any], None]:
-    """One callback for all actions of a transition: each call costs more than most actions."""
+def _actions_callback(transition: Transition, actions: list[Action[C]]) -> Callable[[Any], None]:
+    """Wrap all actions of a transition in one callback for `transitions`.
 
-    def act(data: Any) -> None:
-        model = data.model
+    A callback for each action would be slower, because its overhead exceeds most actions' own time.
+    """
+
+    def run_actions(event_data: Any) -> None:
+        model = event_data.model
         for action in actions:
             model.context = action(model.context)
             if model.context is None:
@@ -142,28 +150,30 @@ def _acts(transition: Transition, actions: list[Action[C]]) -> Callable[[Any], N
                 raise TypeError(f"{name} returned None: an action must return the context")
         model.last_transition = transition
 
-    act.__name__ = ", ".join(transition.before)
-    return act
+    run_actions.__name__ = ", ".join(transition.before)
+    return run_actions
 
 
 def _check_names(
     definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
 ) -> None:
-    for kind, known, used in (
+    """Raise BadChart if a condition or an action is unknown, is `async`, or is never used."""
+    for kind, functions, uses in (
         ("condition", conditions, [(c, t) for t in definition.transitions for c in t.conditions]),
         ("action", actions, [(a, t) for t in definition.transitions for a in t.before]),
     ):
-        for name, transition in used:
-            if name not in known:
+        for name, transition in uses:
+            if name not in functions:
                 raise BadChart(f"{transition.place}: unknown {kind} {name}")
-            if iscoroutinefunction(known[name]) or iscoroutinefunction(unwrap(known[name])):
-                said = (
+            if iscoroutinefunction(functions[name]) or iscoroutinefunction(unwrap(functions[name])):
+                message = (
                     f"{kind} {name} is never awaited: define it with `def`, and do I/O in commands"
                 )
-                raise BadChart(f"{transition.place}: {said}")
-        if unused := sorted(set(known) - {name for name, _ in used}):
+                raise BadChart(f"{transition.place}: {message}")
+        if unused := sorted(set(functions) - {name for name, _ in uses}):
             raise BadChart(f"{definition.origin}: {kind} {', '.join(unused)} is never used")
 
 
-def _cells(entries: Iterable[NoTransition]) -> Mapping[tuple[str, str], str]:
+def _reasons_by_state_and_event(entries: Iterable[NoTransition]) -> Mapping[tuple[str, str], str]:
+    """Return the `why` of these entries for each (state, event) pair that they cover."""
     return {(state, entry.trigger): entry.why for entry in entries for state in entry.source}

@@ -24,23 +24,23 @@ class Broken(AssertionError):
 
 
 @lru_cache
-def _record_text(model: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
-    """The codec for a model class, or None if its store must have a format of its own."""
-    if not issubclass(model, Durable) or model.custom_format:
+def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
+    """Return the codec for a model class, or None if its store needs a format of its own."""
+    if not issubclass(model_class, Durable) or model_class.custom_format:
         return None
     try:
-        return RecordText(model, commands)
+        return RecordText(model_class, commands)
     except TypeError:
         return None
 
 
 def stored(controller: AnyController, model: Any, record: Any) -> Any:
-    """The record as the next process would load it from a RecordFile.  Raises Broken."""
-    text = _record_text(model.__class__, controller.commands)
-    if text is None or not isinstance(record, Saved):
+    """Return the record as the next process would load it from a RecordFile.  Raises Broken."""
+    codec = _record_text(model.__class__, controller.commands)
+    if codec is None or not isinstance(record, Saved):
         return record
     try:
-        return text.read(text.write(record))
+        return codec.read(codec.write(record))
     except StoreError as error:
         raise Broken(str(error)) from None
 
@@ -57,13 +57,16 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
 
 
 def completed_by(model: Any, event: Event) -> Command | None:
-    """The command whose outcome or observation `event` is."""
-    asked = ended_by(getattr(model, "commands_asked", ()), event)
-    return asked.command if asked else getattr(event, "command", None)
+    """Return the command that `event` completes, or None."""
+    request = ended_by(getattr(model, "commands_asked", ()), event)
+    return request.command if request else getattr(event, "command", None)
 
 
 def requested_in(model: Any, command: Command) -> str:
-    """The state that requested a command that is being sent.  It may have waited for its key."""
+    """Return the state that requested a command that is being sent.
+
+    That is an earlier state if the command has waited for its `order_key`.
+    """
     queue = queue_of(model)
     states = (q.requested_in for q in queue if q.stage is Stage.SENT and q.command == command)
     return str(next(states, model.phase))
@@ -72,32 +75,44 @@ def requested_in(model: Any, command: Command) -> str:
 def check_outcome(
     controller: AnyController, model: Any, event: Event, now: float, command: Command, sent_in: str
 ) -> None:
-    """Raises Broken if `event`, the outcome of a command from the state `sent_in`, would end a
-    later state that is waiting for another command."""
+    """Raise Broken if the controller would mistake a late outcome for that of another command.
+
+    `event` is the outcome of `command`, which the state `sent_in` requested.  It must not end a
+    later state that is waiting for another command.  docs/library/testing.md lists the exceptions.
+    """
     chart, state = controller.chart.definition, model.phase
     if state == sent_in or not (isinstance(event, OUTCOMES) or isinstance(command, event.ends)):
         return
     trigger, advice = event_name(type(event)), "ignore it there, or mark the entry `late: true`"
     if isinstance(event, OUTCOMES):
-        own = outcome_name(type(command), type(event))
+        own_trigger = outcome_name(type(command), type(event))
         trigger = outcome_trigger(chart, command, type(event))
-        advice = advice if trigger == own else f"use its own event, {own}"
+        advice = advice if trigger == own_trigger else f"use its own event, {own_trigger}"
     entries = chart.transitions_of(state, trigger)
-    if not entries or any(one.late for one in entries):
+    if not entries or any(entry.late for entry in entries):
         return
-    any_success = trigger == event_name(CommandDone) and any(one.dest for one in entries)
-    if not any_success and _meaning(entries) == _meaning(chart.transitions_of(sent_in, trigger)):
+    ends_on_any_success = trigger == event_name(CommandDone) and any(
+        entry.dest for entry in entries
+    )
+    if not ends_on_any_success and _effects(entries) == _effects(
+        chart.transitions_of(sent_in, trigger)
+    ):
         return
     wanted = controller.wanted(model, now)
-    pending = (one.command for one in getattr(model, "commands_asked", ()) if one.under_way)
-    waits_for_another = any(one != command for one in (*wanted, *pending))
-    if command in wanted or not (any_success or waits_for_another):
+    pending = (
+        request.command for request in getattr(model, "commands_asked", ()) if request.under_way
+    )
+    waits_for_another = any(other != command for other in (*wanted, *pending))
+    if command in wanted or not (ends_on_any_success or waits_for_another):
         return
-    after, without = (controller.step(model, one, now).model.phase for one in (event, TimerFired()))
-    if after not in (state, without):
-        said = f"the outcome of {command}, requested while {sent_in}, ends {state}"
-        raise Broken(f"{said}: {advice} ({trigger}, {entries[0].place})")
+    state_with_event, state_without_event = (
+        controller.step(model, delivered, now).model.phase for delivered in (event, TimerFired())
+    )
+    if state_with_event not in (state, state_without_event):
+        message = f"the outcome of {command}, requested while {sent_in}, ends {state}"
+        raise Broken(f"{message}: {advice} ({trigger}, {entries[0].place})")
 
 
-def _meaning(entries: tuple[Transition, ...]) -> list[object]:
-    return [one.dest or one.before for one in entries]
+def _effects(entries: tuple[Transition, ...]) -> list[object]:
+    """Return what each transition does: its next state, or else its actions."""
+    return [entry.dest or entry.before for entry in entries]

@@ -23,7 +23,7 @@ _HOLDS_QUEUE = "etcdmesos.holds_queue"
 
 @frozen(kw_only=True, slots=False)
 class Stateful:
-    """Base class of all models, with the state in the chart."""
+    """Base class of all models.  `phase` is the model's current state in the chart."""
 
     phase: str
     commands_asked: tuple[Asked, ...] = ()
@@ -31,14 +31,14 @@ class Stateful:
     command_queue: Queue = field(default=(), metadata={_HOLDS_QUEUE: True})
     """The commands that hold an `order_key`, or wait for one.  Read it with `queue_of`."""
     _spare_command_queue: Queue = field(default=(), repr=False, alias="_spare_command_queue")
-    """Holds these commands instead if a subclass declares its own `command_queue`."""
+    """This holds the queue instead if a subclass declares its own `command_queue`."""
     save_at: float | None = None
-    """When to save the record again at the latest; None unless the last save failed."""
+    """The deadline for saving the record again.  It is None unless the last save failed."""
 
     def under_way(self, *kinds: type[Cmd]) -> Cmd | None:
-        """The command of one of these classes that is in progress, or None."""
-        alive = (one.command for one in self.commands_asked if one.under_way)
-        return next((command for command in alive if isinstance(command, kinds)), None)
+        """Return a command of one of these classes that is in progress, or None."""
+        in_progress = (request.command for request in self.commands_asked if request.under_way)
+        return next((command for command in in_progress if isinstance(command, kinds)), None)
 
 
 @frozen(kw_only=True)
@@ -48,6 +48,7 @@ class Saved:
     state: str
     fields: Mapping[str, Any]
     under_way: tuple[Command, ...] = ()
+    """The commands that were in progress when the record was saved."""
 
 
 @frozen(kw_only=True, slots=False)
@@ -56,18 +57,22 @@ class Durable(Stateful):
     `on_record`, and the commands that were in progress."""
 
     on_record: ClassVar[tuple[str, ...]] = ()
+    """The names of the fields to save."""
     custom_format: ClassVar[bool] = False
     """True if the store does not use RecordText.  The testers then do not use it either."""
 
     @property
     def record(self) -> Saved:
-        """The data to save before the step's commands are sent.  Raises TypeError."""
-        known = {one.name for one in fields(type(self))}
+        """Return the data to save before the step's commands are sent.
+
+        Raises TypeError if `on_record` names a field that does not exist.
+        """
+        field_names = {attribute.name for attribute in fields(type(self))}
         for name in self.on_record:
-            if name not in known:
-                kind = type(self).__name__
+            if name not in field_names:
+                class_name = type(self).__name__
                 raise TypeError(
-                    f"on_record of {kind} names {name!r}, which is not one of its fields"
+                    f"on_record of {class_name} names {name!r}, which is not one of its fields"
                 )
         commands = under_way(self.commands_asked)
         for command in holders(queue_of(self)):
@@ -83,11 +88,11 @@ class Durable(Stateful):
         """Return this model updated from `record`, or unchanged if there is no record."""
         if record is None:
             return self
-        commands = {
+        command_fields = {
             "commands_asked": interrupted(record.under_way),
             queue_field(self): in_doubt(record.under_way),
         }
-        return changed(self, {**record.fields, "phase": record.state, **commands})
+        return changed(self, {**record.fields, "phase": record.state, **command_fields})
 
 
 M = TypeVar("M", bound=Stateful)
@@ -95,58 +100,60 @@ V = TypeVar("V")
 
 
 def changed(value: V, changes: Mapping[str, object]) -> V:
-    """A copy of `value`, a frozen attrs value, with these fields replaced.
+    """Return a copy of `value`, a frozen attrs instance, with these fields replaced.
 
-    `attrs.evolve` does the same at ten times the cost for a model of thirty fields, which was a
-    sixth of every step.  Raises TypeError when there is no such field.
+    `attrs.evolve` does the same at ten times the cost for a model of thirty fields, which would be
+    a sixth of every step.  Raises TypeError if there is no such field.
     """
-    kind: Any = type(value)
-    slots, old = _slots(kind), vars(value)
+    cls: Any = type(value)
+    slots, old_fields = _slot_fields(cls), vars(value)
     if slots:
-        old = {**old, **{name: getattr(value, name) for name in slots}}
-    new = {**old, **changes}
-    if len(new) != len(old):
-        unknown = sorted(set(changes) - set(old))
-        said = f"{kind.__name__} has no field {', '.join(unknown)}"
-        if all(hasattr(kind, name) for name in unknown):
-            said += " that can be updated: decorate it with `@frozen(kw_only=True)`"
-        raise TypeError(said)
-    copy: V = object.__new__(kind)
+        old_fields = {**old_fields, **{name: getattr(value, name) for name in slots}}
+    new_fields = {**old_fields, **changes}
+    if len(new_fields) != len(old_fields):
+        unknown = sorted(set(changes) - set(old_fields))
+        message = f"{cls.__name__} has no field {', '.join(unknown)}"
+        if all(hasattr(cls, name) for name in unknown):
+            message += " that can be updated: decorate it with `@frozen(kw_only=True)`"
+        raise TypeError(message)
+    copy: V = object.__new__(cls)
     for name in slots:
-        object.__setattr__(copy, name, new.pop(name))
-    object.__setattr__(copy, "__dict__", new)
+        object.__setattr__(copy, name, new_fields.pop(name))
+    object.__setattr__(copy, "__dict__", new_fields)
     return copy
 
 
 @cache
-def _slots(kind: Any) -> tuple[str, ...]:
-    """The fields of an attrs class that are not in the `__dict__` of its instances."""
-    names = (one.name for one in getattr(kind, "__attrs_attrs__", ()))
-    return tuple(name for name in names if ismemberdescriptor(getattr(kind, name, None)))
+def _slot_fields(cls: Any) -> tuple[str, ...]:
+    """Return the fields of an attrs class that are in slots, not in the instance's `__dict__`."""
+    names = (attribute.name for attribute in getattr(cls, "__attrs_attrs__", ()))
+    return tuple(name for name in names if ismemberdescriptor(getattr(cls, name, None)))
 
 
 def queue_of(model: object) -> Queue:
-    """The model's commands that hold an `order_key`, or wait for one."""
+    """Return the model's commands that hold an `order_key`, or wait for one."""
     return getattr(model, queue_field(model), ())
 
 
 def queue_field(model: Any) -> str:
-    """The name of the field in which the library keeps the model's queue."""
+    """Return the name of the field in which the library keeps the model's queue."""
     return _queue_field(model.__class__)
 
 
 @cache
-def _queue_field(kind: Any) -> str:
-    declared = getattr(getattr(kind, "__attrs_attrs__", None), "command_queue", None)
-    ours = declared is not None and _HOLDS_QUEUE in declared.metadata
-    return "command_queue" if ours else "_spare_command_queue"
+def _queue_field(model_class: Any) -> str:
+    """Return "command_queue", or the spare field if the class has redeclared that name."""
+    declared = getattr(getattr(model_class, "__attrs_attrs__", None), "command_queue", None)
+    is_library_field = declared is not None and _HOLDS_QUEUE in declared.metadata
+    return "command_queue" if is_library_field else "_spare_command_queue"
 
 
-def _check_command(given: object) -> None:
-    if isinstance(given, type):
-        raise TypeError(f"expected a command, not its class: write {given.__name__}()")
-    if not isinstance(given, Command):
-        raise TypeError(f"{given!r} is not a Command")
+def _check_command(value: object) -> None:
+    """Raise TypeError unless `value` is an instance of Command."""
+    if isinstance(value, type):
+        raise TypeError(f"expected a command, not its class: write {value.__name__}()")
+    if not isinstance(value, Command):
+        raise TypeError(f"{value!r} is not a Command")
 
 
 @frozen(kw_only=True, slots=False)
@@ -161,7 +168,7 @@ class StepContext(Generic[M]):
     commands: tuple[Command, ...] = ()
     wake_at: float | None = None
     recheck: bool = False
-    """A plan has recorded something that the state depends on."""
+    """Whether a `reconcile` action has changed something that an automatic transition tests."""
     deferred: tuple[Command, ...] | None = None
     """The commands that `ask` has not sent yet and that keep their place in the order of their key.
     None outside `reconcile` actions."""
@@ -189,26 +196,33 @@ class StepContext(Generic[M]):
         return context
 
     def _ask_one(self, command: Command, every: float | None) -> Self:
-        asked = self.model.commands_asked
-        known = find(asked, command)
-        if known is not None and known.under_way:
+        """Send `command`, unless it is in progress, is not due yet, or must wait for its key."""
+        requests = self.model.commands_asked
+        previous = find(requests, command)
+        if previous is not None and previous.under_way:
             return self
-        if known is not None and self.now < known.due_at(every):
+        if previous is not None and self.now < previous.due_at(every):
             # A repeated command gives up its place, or it would block its key forever.
-            return (self._defer(command) if every is None else self).wake_by(known.due_at(every))
+            return (self._defer(command) if every is None else self).wake_by(previous.due_at(every))
         if self._must_wait(command):
             return self._defer(command)
-        return self.emit(command).update(commands_asked=begun(asked, command, every))
+        return self.emit(command).update(commands_asked=begun(requests, command, every))
 
     def _must_wait(self, command: Command) -> bool:
-        """`reconcile` does not queue commands: when the key is free, it may want another one."""
+        """Return whether a `reconcile` action must hold `command` back because its key is in use.
+
+        Such a command is not queued, because the state may want another one when the key is free.
+        """
         key = getattr(command, "order_key", None)
         if key is None or self.deferred is None:
             return False
-        earlier = any(one.order_key == key for one in (*self.commands, *self.deferred))
-        return earlier or blocks(queue_of(self.model), command)
+        key_used_in_this_step = any(
+            other.order_key == key for other in (*self.commands, *self.deferred)
+        )
+        return key_used_in_this_step or blocks(queue_of(self.model), command)
 
     def _defer(self, command: Command) -> Self:
+        """Keep an unsent command's place, so that no later command with its key overtakes it."""
         if command.order_key is None or self.deferred is None:
             return self
         return changed(self, {"deferred": (*self.deferred, command)})
@@ -232,6 +246,6 @@ E = TypeVar("E", bound=Event)
 
 
 def event_of(context: StepContext[Any], kind: type[E]) -> E:
-    """The context's event, which by the chart is a `kind`."""
+    """Return the context's event, which the chart guarantees to be an instance of `kind`."""
     assert isinstance(context.event, kind)
     return context.event

@@ -37,13 +37,13 @@ from etcdmesos.statemachine.triggers import (
 )
 
 MOST_AUTOMATIC = 4
-"""Automatic transitions one event may cause; more would be a loop in the chart."""
+"""The most automatic transitions that one event may cause.  More would be a loop in the chart."""
 
 SAVE_AGAIN = 1.0
 """Seconds before a failed save is retried."""
 
 UNSPOKEN = (*OUTCOMES, TimerFired, SaveFailed)
-"""Events that a chart need not name."""
+"""The built-in events that a chart does not have to list."""
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -73,7 +73,9 @@ class Controller(Generic[C, M, R]):
         functions: Mapping[str, Any] | None = None,
         model: type[M] | None = None,
     ) -> None:
-        """Raises BadChart if the chart is invalid, and TypeError if `model` cannot be saved.
+        """Check the chart, and bind it to its conditions and actions.
+
+        Raises BadChart if the chart is invalid, and TypeError if `model` cannot be saved.
 
         Conditions and actions are looked up in `functions`, such as `globals()`.  You can instead
         pass two separate tables, and the chart must then use every entry.
@@ -86,14 +88,20 @@ class Controller(Generic[C, M, R]):
         """
         if functions is not None:
             if events is None:
-                # Those that others are made from are posted only if the chart says so.
-                kinds, named = _of_kind(Event, functions), definition.events
-                events = [k for k in kinds if not k.__subclasses__() or event_name(k) in named]
-            commands = commands or _of_kind(Command, functions)
-            conditions = _named(
+                # A base class of other events counts as an event only if the chart lists it.
+                event_classes, chart_events = _own_subclasses(Event, functions), definition.events
+                events = [
+                    cls
+                    for cls in event_classes
+                    if not cls.__subclasses__() or event_name(cls) in chart_events
+                ]
+            commands = commands or _own_subclasses(Command, functions)
+            conditions = _pick_functions(
                 (c for t in definition.transitions for c in t.conditions), functions
             )
-            actions = _named((a for t in definition.transitions for a in t.before), functions)
+            actions = _pick_functions(
+                (a for t in definition.transitions for a in t.before), functions
+            )
         self.commands = tuple(commands)
         self.events = tuple(events or ())
         if events is not None:
@@ -108,10 +116,11 @@ class Controller(Generic[C, M, R]):
     def _bind(
         self, definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
     ) -> None:
+        """Build `chart` from the definition and the tables of conditions and actions."""
         self._tables = (conditions, actions)
-        kinds = (*self.events, *self.commands)
+        classes = (*self.events, *self.commands)
         self.chart: Chart[C] = Chart(
-            definition, bound(definition, conditions, kinds), bound(definition, actions, kinds)
+            definition, bound(definition, conditions, classes), bound(definition, actions, classes)
         )
 
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
@@ -125,29 +134,35 @@ class Controller(Generic[C, M, R]):
         return step
 
     def variant(self, definition: Definition | None = None, /, **functions: Any) -> Self:
-        """Return a copy with this chart or these functions.  Use it to inject a bug and check that
-        the tests detect it."""
-        made, chart = copy(self), self.chart
+        """Return a copy with another chart, or with some of its functions replaced.
+
+        Use it to inject a bug and check that the tests detect it.
+        """
+        variant, chart = copy(self), self.chart
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
-        tables = ({k: functions.get(k, one) for k, one in table.items()} for table in self._tables)
-        made._bind(definition or chart.definition, *tables)
-        made._is_variant = True
-        return made
+        tables = (
+            {name: functions.get(name, function) for name, function in table.items()}
+            for table in self._tables
+        )
+        variant._bind(definition or chart.definition, *tables)
+        variant._is_variant = True
+        return variant
 
     def without_invariants(self) -> Self:
         """Return a copy that rejects no step, to check that other tests detect a bug, too."""
-        made = copy(self)
-        made._invariants = ()
-        return made
+        unchecked = copy(self)
+        unchecked._invariants = ()
+        return unchecked
 
     def wanted(self, model: M, now: float) -> tuple[Command, ...]:
-        """The commands that the model's state requests, whether or not they are in progress."""
+        """Return the commands that the model's state requests, even those already in progress."""
         if isinstance(model, Stateful):
             model = changed(model, {"commands_asked": (), queue_field(model): ()})
         return _fire(self.chart, RECONCILE, self._begin(model, TimerFired(), now)).commands
 
     def _begin(self, model: M, event: Event, now: float) -> C:
+        """Create the context for one step."""
         return self.context(model=model, event=event, now=now)
 
     def _finish(self, before: M, context: C) -> Step[M, R]:
@@ -161,8 +176,8 @@ class Controller(Generic[C, M, R]):
             context = context.update(save_at=context.now + SAVE_AGAIN)
         save_at = getattr(context.model, "save_at", None)
         if save_at is not None:
-            asks = any(not isinstance(command, Exit) for command in context.commands)
-            if save is None and not asks and context.now < save_at:
+            sends_commands = any(not isinstance(command, Exit) for command in context.commands)
+            if save is None and not sends_commands and context.now < save_at:
                 context = context.wake_by(save_at)
             else:
                 save, context = record, context.update(save_at=None)
@@ -172,6 +187,7 @@ class Controller(Generic[C, M, R]):
 
 
 def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: Step[M, R]) -> None:
+    """Raise InvariantBroken if an invariant returns False, or returns or yields a message."""
     for invariant in invariants:
         result = invariant(before, step)
         if isinstance(result, Iterator | list):
@@ -203,29 +219,32 @@ def tolerant_if_variant(
 
 
 def defined_in(*modules: ModuleType) -> dict[str, Any]:
-    """The functions of these modules by name, for a controller that spans several files.
+    """Return the functions of these modules by name, for a controller that spans several files.
 
     A name that two modules define is omitted, so that a chart cannot refer to the wrong function.
     """
-    found: dict[str, Any] = {}
-    several = set()
+    functions: dict[str, Any] = {}
+    duplicates = set()
     for module in modules:
         for name, value in vars(module).items():
             if isinstance(value, FunctionType) and value.__module__ == module.__name__:
-                if name in found:
-                    several.add(name)
-                found[name] = value
-    return {name: value for name, value in found.items() if name not in several}
+                if name in functions:
+                    duplicates.add(name)
+                functions[name] = value
+    return {name: value for name, value in functions.items() if name not in duplicates}
 
 
-def _named(names: Iterable[str], functions: Mapping[str, Any]) -> Mapping[str, Any]:
+def _pick_functions(names: Iterable[str], functions: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the entries of `functions` that have one of these names."""
     return {name: functions[name] for name in names if name in functions}
 
 
-def _of_kind(base: type[K], names: Mapping[str, Any]) -> tuple[type[K], ...]:
-    """The subclasses of `base` that the program itself defines."""
-    kinds = (one for one in names.values() if isinstance(one, type) and issubclass(one, base))
-    return tuple(kind for kind in kinds if kind.__module__ != base.__module__)
+def _own_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
+    """Return the subclasses of `base` in `namespace`, except the library's built-in ones."""
+    subclasses = (
+        value for value in namespace.values() if isinstance(value, type) and issubclass(value, base)
+    )
+    return tuple(cls for cls in subclasses if cls.__module__ != base.__module__)
 
 
 def react(chart: Chart[C], context: C) -> C:
@@ -236,7 +255,7 @@ def react(chart: Chart[C], context: C) -> C:
     """
     if queue := queue_of(context.model):
         context = _with_queue(context, advanced(queue, context.event, context.now))
-    context = _take(chart, context)
+    context = _apply_event(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
@@ -244,26 +263,27 @@ def react(chart: Chart[C], context: C) -> C:
             context = _fire(chart, RECONCILE, changed(context, {"deferred": ()}))
             if context.recheck:
                 context = _fire(chart, AUTOMATIC, changed(context, {"deferred": None}))
-            return _in_order(context)
+            return _apply_ordering(context)
     raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
 
 
-def _in_order(context: C) -> C:
+def _apply_ordering(context: C) -> C:
     """Hold back the commands whose key is in use, and send those whose key has become free."""
     queue = queue_of(context.model)
-    if not queue and all(one.order_key is None for one in context.commands):
+    if not queue and all(item.order_key is None for item in context.commands):
         return context
     queue, commands = dispatched(queue, context.commands, context.model.phase)
     context = changed(_with_queue(context, queue), {"commands": commands})
-    released_at = min(one.until for one in queue)
+    released_at = min(item.until for item in queue)
     return context if released_at == math.inf else context.wake_by(released_at)
 
 
 def _with_queue(context: C, queue: Queue) -> C:
+    """Return a copy of `context` whose model has this queue of ordered commands."""
     return context.update(**{queue_field(context.model): queue})
 
 
-def _take(chart: Chart[C], context: C) -> C:
+def _apply_event(chart: Chart[C], context: C) -> C:
     """Apply the context's event.
 
     The outcome of a requested command uses its own trigger, such as `fence_done`, if the chart has
@@ -272,29 +292,33 @@ def _take(chart: Chart[C], context: C) -> C:
     event, trigger = context.event, event_name(type(context.event))
     if isinstance(event, type):
         raise TypeError(f"expected an event, not its class: write {event.__name__}()")
-    charted = chart.definition.events
-    asked = getattr(context.model, "commands_asked", ())
-    known = ended_by(asked, event)
-    if known is not None:
-        left = ended(asked, known, event, context.now)
-        context = changed(context.update(commands_asked=left), {"ended": known.command})
+    chart_events = chart.definition.events
+    requests = getattr(context.model, "commands_asked", ())
+    completed = ended_by(requests, event)
+    if completed is not None:
+        remaining = ended(requests, completed, event, context.now)
+        context = changed(context.update(commands_asked=remaining), {"ended": completed.command})
     if isinstance(event, OUTCOMES) and isinstance(event.command, Exit):
-        # Its step could not be saved.  To end all the same is no worse than a crash.
+        # Exit has an outcome only if its step could not be saved.  Exit anyway, because that is no
+        # worse than a crash.
         return context.emit(event.command)
     if isinstance(event, OUTCOMES):
-        if known is not None:
+        if completed is not None:
             trigger = outcome_trigger(chart.definition, event.command, type(event))
-        elif find(asked, event.command) is None and trigger not in charted:
-            said = f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
-            raise IllegalEvent(f"{trigger}: {said}")
+        elif find(requests, event.command) is None and trigger not in chart_events:
+            message = (
+                f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
+            )
+            raise IllegalEvent(f"{trigger}: {message}")
     return (
         context
-        if trigger not in charted and isinstance(event, UNSPOKEN)
+        if trigger not in chart_events and isinstance(event, UNSPOKEN)
         else _fire(chart, trigger, context)
     )
 
 
-def _fire(chart: Chart[C], event: str, context: C) -> C:
+def _fire(chart: Chart[C], trigger: str, context: C) -> C:
+    """Fire `trigger` in the model's state, and return the context in the resulting state."""
     state = context.model.phase
-    fired = chart.fire(state, event, context)
+    fired = chart.fire(state, trigger, context)
     return fired.context if fired.state == state else fired.context.enter(fired.state)

@@ -34,7 +34,7 @@ class Coverage:
 
     @classmethod
     def of(cls, controller: AnyController) -> Coverage:
-        """The coverage before the first step."""
+        """Return the coverage before the first step, in which everything is still missing."""
         chart = controller.chart.definition
         transitions = [_label(entry) for entry in chart.transitions if entry.trigger != RECONCILE]
         outcomes = [outcome_name(kind, how) for kind in controller.commands for how in OUTCOMES]
@@ -49,8 +49,10 @@ class Coverage:
         step = pure_step(controller, model, event, now)
         _cross_off(self.states, model.phase, step.model.phase)
         if self.outcomes and (command := completed_by(model, event)):
-            how = type(event) if isinstance(event, OUTCOMES) else CommandDone
-            _cross_off(self.outcomes, *(outcome_name(kind, how) for kind in type(command).__mro__))
+            outcome = type(event) if isinstance(event, OUTCOMES) else CommandDone
+            _cross_off(
+                self.outcomes, *(outcome_name(cls, outcome) for cls in type(command).__mro__)
+            )
         return step
 
     def _watched(self, controller: AnyController) -> AnyController:
@@ -76,10 +78,12 @@ class Coverage:
 
 
 def _label(entry: Transition) -> str:
+    """Return the text that identifies a transition in the list of gaps."""
     return f"{entry.trigger} in {', '.join(entry.source)} ({entry.place})"
 
 
 def _cross_off(missing: list[str], *names: str) -> None:
+    """Remove `names` from the list `missing`, if they are in it."""
     for name in names:
         if name in missing:
             missing.remove(name)

@@ -1,8 +1,8 @@
-"""A chart as it is written: read from YAML, and refused with the place of its first mistake.
+"""Parses a chart from YAML and validates it.  An error names the line of the first mistake.
 
-Transitions are written in the words of the library that runs them: trigger, source, dest,
-conditions, before.  What names of conditions and actions mean is not known here; `chart.py`
-resolves and runs them.
+Transitions use the terms of `transitions`, the library that runs them: trigger, source, dest,
+conditions and before.  Conditions and actions are only names here.  `chart.py` resolves them to
+functions and runs them.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ from etcdmesos.statemachine.strict_yaml import Located, load
 
 ANY = "*"
 ELSEWHERE = "elsewhere"
-"""Of what is ignored or impossible: every state that the chart does not name for this event."""
+"""As the source of an ignored or impossible event, this means all states with no other entry."""
 
-# With a space, as no event of a chart can have one: each is named like its class.
+# These triggers contain spaces, so they cannot collide with an event, which is named after a class.
 AUTOMATIC = "automatic transition"
-"""Fired by the controller after every event: the trigger of what a chart lists as `automatic`."""
+"""The trigger of a chart's `automatic` entries.  The controller fires it after every event."""
 RECONCILE = "what is reconciled"
-"""Fired by the controller once the state is settled: the trigger of what is under `reconcile`."""
+"""The trigger of a chart's `reconcile` entries.  The controller fires it once the state is
+settled."""
 FIRED_BY_THE_CONTROLLER = {
     AUTOMATIC: "After every event, until no transition applies.",
     RECONCILE: "Once the state is settled.",
@@ -40,9 +41,10 @@ OLD_KEYS = {
     "if": "conditions",
     "do": "before",
 }
-"""Keys of charts written for the first release, which go on loading."""
+"""The current name of each key that the first release used.  Its charts must still load."""
 OLD_TRIGGERS = {"reviewed": AUTOMATIC, "planned": RECONCILE}
-"""Those charts list them under `reviews`, and name them like events."""
+"""The first release's names for the controller's triggers.  Its charts list them under `reviews`,
+and use them like events."""
 
 
 @frozen(kw_only=True)
@@ -52,25 +54,26 @@ class Transition:
     trigger: str
     source: tuple[str, ...]
     dest: str | None
-    """The next state; None stays."""
+    """The next state, or None to stay in the same state."""
     conditions: tuple[str, ...]
     before: tuple[str, ...]
-    """The actions, which come before the change of state."""
+    """The actions, which run before the state changes."""
     why: str
     late: bool = False
     """The outcome of an earlier state's command is meant to end this state.  Only tests use it."""
     place: str = field(default="", eq=False, repr=False)
-    """File and line, for complaints; so below."""
+    """The file and line of the entry, for error messages."""
 
 
 @frozen(kw_only=True)
 class NoTransition:
-    """A (state, trigger) without transitions: it is ignored, or an error."""
+    """An entry under `ignored` or `impossible`: the trigger has no transition in these states."""
 
     trigger: str
     source: tuple[str, ...]
     why: str
     place: str = field(default="", eq=False, repr=False)
+    """The file and line of the entry, for error messages."""
 
 
 @frozen(kw_only=True)
@@ -83,231 +86,257 @@ class Definition:
     """The state a new model starts in."""
     invariants: tuple[str, ...]
     states: Mapping[str, str]
-    """State to what it means, in the order written."""
+    """The description of each state, in the chart's order."""
     final: frozenset[str]
     events: Mapping[str, str]
-    """Trigger to what it means."""
+    """The description of each trigger."""
     automatic: frozenset[str]
-    """Triggers fired by the controller itself, for which "no condition holds" means: stay."""
+    """The triggers that the controller fires itself.  If no transition applies, the state stays."""
     transitions: tuple[Transition, ...]
     ignored: tuple[NoTransition, ...]
     impossible: tuple[NoTransition, ...]
     origin: str = field(default="", eq=False, repr=False)
-    """The file."""
+    """The name of the chart's file."""
     places: Mapping[tuple[str, str], str] = field(factory=dict, eq=False, repr=False)
-    """File and line of each state and event, and of each section."""
+    """The file and line of each section, state and event, by (section, name)."""
 
     def place(self, section: str, name: str = "") -> str:
-        """Where a section is written, or a name in it."""
+        """Return the file and line of a section, or of a name in that section."""
         return self.places.get((section, name), self.origin)
 
     def transitions_of(self, state: str, trigger: str) -> tuple[Transition, ...]:
-        """What may happen then, in the order in which it is tried."""
+        """Return the transitions for `trigger` in `state`, in the order in which they are tried."""
         return tuple(t for t in self.transitions if t.trigger == trigger and state in t.source)
 
 
 def read(name: str) -> Definition:
-    """The definition of the chart shipped as `statecharts/<name>.yaml`.  Raises BadChart."""
+    """Parse the chart that is shipped as `statecharts/<name>.yaml`.  Raises BadChart."""
     content = pkgutil.get_data("etcdmesos.statecharts", f"{name}.yaml") or b""
     return parse(content.decode(), f"statecharts/{name}.yaml")
 
 
 def parse(text: str, origin: str) -> Definition:
-    """The definition written in `text`; `origin` names it in errors.  Raises BadChart."""
+    """Parse and validate the chart in `text`.  `origin` names it in errors.  Raises BadChart."""
     reader = _Reader(origin)
-    top = reader.keys(
+    sections = reader.keys(
         load(text, origin),
         "the chart",
         required={"name", "about", "initial", "states", "events", "transitions"},
         optional={"automatic", "reconcile", "reviews"}
         | {"invariants", "final", "ignored", "impossible"},
     )
-    states = reader.under(top, "states").texts(top["states"], "states")
-    events = reader.under(top, "events").texts(top["events"], "events")
-    old = reader.texts(top.get("reviews") or {}, "reviews")
-    automatic = {OLD_TRIGGERS.get(k, k): v for k, v in old.items()} or FIRED_BY_THE_CONTROLLER
-    reader = evolve(reader, other_triggers=OLD_TRIGGERS if old else {})
+    states = reader.under(sections, "states").texts(sections["states"], "states")
+    events = reader.under(sections, "events").texts(sections["events"], "events")
+    reviews = reader.texts(sections.get("reviews") or {}, "reviews")
+    automatic = {OLD_TRIGGERS.get(k, k): v for k, v in reviews.items()} or FIRED_BY_THE_CONTROLLER
+    reader = evolve(reader, renamed_triggers=OLD_TRIGGERS if reviews else {})
     transitions = (
-        *reader.transitions(top["transitions"], "transitions", states),
-        *reader.transitions(top.get("automatic"), "automatic", states, AUTOMATIC),
-        *reader.reconciled(top.get("reconcile"), "reconcile", states),
+        *reader.transitions(sections["transitions"], "transitions", states),
+        *reader.transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
+        *reader.reconcile_entries(sections.get("reconcile"), "reconcile", states),
     )
-    ignored = reader.without(top.get("ignored"), "ignored", states)
-    impossible = reader.without(top.get("impossible"), "impossible", states)
+    ignored = reader.no_transitions(sections.get("ignored"), "ignored", states)
+    impossible = reader.no_transitions(sections.get("impossible"), "impossible", states)
     entries: tuple[Transition | NoTransition, ...] = (*transitions, *ignored, *impossible)
-    named = {(state, entry.trigger) for entry in entries for state in entry.source}
+    covered = {(state, entry.trigger) for entry in entries for state in entry.source}
     definition = Definition(
-        name=str(top["name"]),
-        about=str(top["about"]).strip(),
-        initial=str(top["initial"]),
-        invariants=reader.under(top, "invariants").names(top.get("invariants"), "invariants"),
+        name=str(sections["name"]),
+        about=str(sections["about"]).strip(),
+        initial=str(sections["initial"]),
+        invariants=reader.under(sections, "invariants").names(
+            sections.get("invariants"), "invariants"
+        ),
         states=states,
-        final=frozenset(reader.under(top, "final").names(top.get("final"), "final")),
+        final=frozenset(reader.under(sections, "final").names(sections.get("final"), "final")),
         events={**events, **automatic},
         automatic=frozenset(automatic),
         transitions=transitions,
-        ignored=tuple(_with_others(entry, states, named) for entry in ignored),
-        impossible=tuple(_with_others(entry, states, named) for entry in impossible),
+        ignored=tuple(_expand_elsewhere(entry, states, covered) for entry in ignored),
+        impossible=tuple(_expand_elsewhere(entry, states, covered) for entry in impossible),
         origin=origin,
         places={
-            **{(key, ""): reader.under(top, key).origin for key in top},
-            **{("states", name): reader.under(top["states"], name).origin for name in states},
-            **{("events", name): reader.under(top["events"], name).origin for name in events},
+            **{(key, ""): reader.under(sections, key).origin for key in sections},
+            **{("states", name): reader.under(sections["states"], name).origin for name in states},
+            **{("events", name): reader.under(sections["events"], name).origin for name in events},
         },
     )
-    _check(definition)
+    _validate(definition)
     return definition
 
 
-def _with_others(
-    entry: NoTransition, states: Iterable[str], named: Container[tuple[str, str]]
+def _expand_elsewhere(
+    entry: NoTransition, states: Iterable[str], covered: Container[tuple[str, str]]
 ) -> NoTransition:
-    """`entry` with the states that it means by `elsewhere`."""
+    """Replace the source `elsewhere` with the states that have no other entry for the trigger.
+
+    `covered` has the (state, trigger) pairs that the chart lists explicitly.
+    """
     if entry.source != (ELSEWHERE,):
         return entry
-    others = tuple(state for state in states if (state, entry.trigger) not in named)
-    if not others:
+    other_states = tuple(state for state in states if (state, entry.trigger) not in covered)
+    if not other_states:
         raise BadChart(f"{entry.place}: {entry.trigger} already has an entry for every state")
-    return evolve(entry, source=others)
+    return evolve(entry, source=other_states)
 
 
 @frozen
 class _Reader:
-    """Reads the parts of a chart, naming the place in every complaint."""
+    """Reads the parts of a chart at one line of its file, and names that line in every error.
+
+    The methods take a `label`, such as "transitions entry 3", that describes the data in errors.
+    """
 
     file: str
     line: int = 0
-    """0 if it is not known: JSON has none."""
-    other_triggers: Mapping[str, str] = field(factory=dict)
-    """What the chart calls otherwise than it is called here."""
+    """The line number, or 0 if it is unknown, as in a chart that is stored as JSON."""
+    renamed_triggers: Mapping[str, str] = field(factory=dict)
+    """The current name of each old trigger name that this chart uses."""
 
     @property
     def origin(self) -> str:
+        """Return "file:line", or only the file if the line is unknown."""
         return f"{self.file}:{self.line}" if self.line else self.file
 
     def under(self, data: Any, key: str) -> _Reader:
-        """For what stands under a key."""
+        """Return a reader for the line of `key` in the mapping `data`."""
         return evolve(self, line=getattr(data, "lines", {}).get(key, self.line))
 
     def keys(
-        self, data: Any, place: str, required: set[str], optional: set[str]
+        self, data: Any, label: str, required: set[str], optional: set[str]
     ) -> Mapping[str, Any]:
+        """Check the keys of the mapping `data`, and return it with old key names translated."""
         if not isinstance(data, dict):
-            raise BadChart(f"{self.origin}: {place} is not a mapping")
+            raise BadChart(f"{self.origin}: {label} is not a mapping")
         keys: dict[str, Any] = {OLD_KEYS.get(str(k), str(k)): v for k, v in data.items()}
         if len(keys) < len(data):
-            raise BadChart(f"{self.origin}: {place} uses both the old and the new name of a key")
+            raise BadChart(f"{self.origin}: {label} uses both the old and the new name of a key")
         if missing := sorted(required - set(keys)):
-            raise BadChart(f"{self.origin}: {place} lacks {', '.join(missing)}")
+            raise BadChart(f"{self.origin}: {label} lacks {', '.join(missing)}")
         if unknown := sorted(set(keys) - required - optional):
-            raise BadChart(f"{self.origin}: {place} has unknown keys {', '.join(unknown)}")
+            raise BadChart(f"{self.origin}: {label} has unknown keys {', '.join(unknown)}")
         lines = getattr(data, "lines", {})
         return Located(keys, lines={OLD_KEYS.get(k, k): line for k, line in lines.items()})
 
-    def entries(self, data: Any, place: str) -> Iterable[tuple[_Reader, str, Any]]:
-        """Each with its place, and a reader for it."""
+    def entries(self, data: Any, label: str) -> Iterable[tuple[_Reader, str, Any]]:
+        """Return a reader, a label and the data for each entry of the list `data`."""
         if data is not None and not isinstance(data, list):
-            raise BadChart(f"{self.origin}: {place} is not a list")
+            raise BadChart(f"{self.origin}: {label} is not a list")
         return [
-            (evolve(self, line=getattr(entry, "line", self.line)), f"{place} entry {n}", entry)
+            (evolve(self, line=getattr(entry, "line", self.line)), f"{label} entry {n}", entry)
             for n, entry in enumerate(data or [], 1)
         ]
 
-    def texts(self, data: Any, place: str) -> Mapping[str, str]:
+    def texts(self, data: Any, label: str) -> Mapping[str, str]:
+        """Read a mapping from names to descriptions."""
         if not isinstance(data, dict) or not all(isinstance(v, str) for v in data.values()):
-            raise BadChart(f"{self.origin}: {place} must map names to descriptions")
+            raise BadChart(f"{self.origin}: {label} must map names to descriptions")
         return {str(k): v.strip() for k, v in data.items()}
 
     def transitions(
-        self, data: Any, place: str, states: Iterable[str], trigger: str | None = None
+        self, data: Any, label: str, states: Iterable[str], trigger: str | None = None
     ) -> Iterable[Transition]:
-        """What is listed, once for each trigger of an entry, or for the one given for all."""
+        """Yield a transition for each trigger of each entry in `data`.
+
+        If `trigger` is given, the entries have no trigger of their own, and all use that one.
+        """
         required = {"source", "why"} if trigger else {"trigger", "source", "why"}
-        for at, where, entry in self.entries(data, place):
-            keys = at.keys(
-                entry, where, required, optional={"dest", "conditions", "before", "late"}
+        for reader, entry_label, entry in self.entries(data, label):
+            keys = reader.keys(
+                entry, entry_label, required, optional={"dest", "conditions", "before", "late"}
             )
             if keys.get("late", False) not in (True, False):
-                raise BadChart(f"{at.origin}: {where}: late must be true or false")
-            for one in (trigger,) if trigger else at._triggers(keys["trigger"], where):
+                raise BadChart(f"{reader.origin}: {entry_label}: late must be true or false")
+            for entry_trigger in (
+                (trigger,) if trigger else reader._triggers(keys["trigger"], entry_label)
+            ):
                 yield Transition(
-                    trigger=one,
-                    source=at._source(keys["source"], where, states),
+                    trigger=entry_trigger,
+                    source=reader._source(keys["source"], entry_label, states),
                     dest=None if keys.get("dest") is None else str(keys["dest"]),
-                    conditions=at.names(keys.get("conditions"), where),
-                    before=at.names(keys.get("before"), where),
+                    conditions=reader.names(keys.get("conditions"), entry_label),
+                    before=reader.names(keys.get("before"), entry_label),
                     late=keys.get("late", False),
-                    why=at._why(keys["why"], where),
-                    place=at.origin,
+                    why=reader._why(keys["why"], entry_label),
+                    place=reader.origin,
                 )
 
-    def reconciled(self, data: Any, place: str, states: Iterable[str]) -> Iterable[Transition]:
-        """What is done in which states, as transitions that stay."""
-        for at, where, entry in self.entries(data, place):
-            keys = at.keys(entry, where, {"source", "actions", "why"}, optional=set())
+    def reconcile_entries(
+        self, data: Any, label: str, states: Iterable[str]
+    ) -> Iterable[Transition]:
+        """Yield each `reconcile` entry as a transition that runs actions and keeps the state."""
+        for reader, entry_label, entry in self.entries(data, label):
+            keys = reader.keys(entry, entry_label, {"source", "actions", "why"}, optional=set())
             yield Transition(
                 trigger=RECONCILE,
-                source=at._source(keys["source"], where, states),
+                source=reader._source(keys["source"], entry_label, states),
                 dest=None,
                 conditions=(),
-                before=at.names(keys["actions"], where),
-                why=at._why(keys["why"], where),
-                place=at.origin,
+                before=reader.names(keys["actions"], entry_label),
+                why=reader._why(keys["why"], entry_label),
+                place=reader.origin,
             )
 
-    def without(self, data: Any, place: str, states: Iterable[str]) -> tuple[NoTransition, ...]:
+    def no_transitions(
+        self, data: Any, label: str, states: Iterable[str]
+    ) -> tuple[NoTransition, ...]:
+        """Read the entries under `ignored` or `impossible`.  Each trigger gets its own result."""
         return tuple(
             NoTransition(
                 trigger=trigger,
-                source=at._source(keys["source"], where, states),
-                why=at._why(keys["why"], where),
-                place=at.origin,
+                source=reader._source(keys["source"], entry_label, states),
+                why=reader._why(keys["why"], entry_label),
+                place=reader.origin,
             )
-            for at, where, entry in self.entries(data, place)
-            for keys in [at.keys(entry, where, {"trigger", "source", "why"}, set())]
-            for trigger in at._triggers(keys["trigger"], where)
+            for reader, entry_label, entry in self.entries(data, label)
+            for keys in [reader.keys(entry, entry_label, {"trigger", "source", "why"}, set())]
+            for trigger in reader._triggers(keys["trigger"], entry_label)
         )
 
-    def _source(self, data: Any, place: str, states: Iterable[str]) -> tuple[str, ...]:
-        named = tuple(states) if data in (ANY, "any") else self.names(data, place)
-        if not named:
-            raise BadChart(f"{self.origin}: {place} names no state")
-        return named
+    def _source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
+        """Read an entry's source states.  `*` and `any` mean all states."""
+        source = tuple(states) if data in (ANY, "any") else self.names(data, label)
+        if not source:
+            raise BadChart(f"{self.origin}: {label} names no state")
+        return source
 
-    def _triggers(self, data: Any, place: str) -> Iterable[str]:
-        return (self.other_triggers.get(name, name) for name in self.names(data, place))
+    def _triggers(self, data: Any, label: str) -> Iterable[str]:
+        """Read an entry's triggers, and translate the old names."""
+        return (self.renamed_triggers.get(name, name) for name in self.names(data, label))
 
-    def names(self, data: Any, place: str) -> tuple[str, ...]:
+    def names(self, data: Any, label: str) -> tuple[str, ...]:
+        """Read a name or a list of names."""
         names = [data] if isinstance(data, str) else (data or [])
         if not isinstance(names, list) or not all(isinstance(n, str) for n in names):
-            raise BadChart(f"{self.origin}: {place}: expected a name or a list of names")
+            raise BadChart(f"{self.origin}: {label}: expected a name or a list of names")
         return tuple(names)
 
-    def _why(self, data: Any, place: str) -> str:
+    def _why(self, data: Any, label: str) -> str:
+        """Read an entry's reason, which must not be empty."""
         if not isinstance(data, str) or not data.strip():
-            raise BadChart(f"{self.origin}: {place} gives no reason (why)")
+            raise BadChart(f"{self.origin}: {label} gives no reason (why)")
         return data.strip()
 
 
 Problem = tuple[str, str]
-"""Its place, and what is wrong there."""
+"""The file and line of a mistake, and its description."""
 
 
-def _check(definition: Definition) -> None:
-    """Everything about a chart that can be wrong without knowing any Python name."""
+def _validate(definition: Definition) -> None:
+    """Raise BadChart for the first mistake that can be found without the chart's functions."""
     for place, problem in (
         *_unknown_names(definition),
         *_cell_problems(definition),
-        *_shape_problems(definition),
+        *_graph_problems(definition),
     ):
         raise BadChart(f"{place}: {problem}")
 
 
 def _unknown_names(definition: Definition) -> Iterable[Problem]:
+    """Yield a problem for each use of a state or an event that the chart does not declare."""
     states, triggers = set(definition.states), set(definition.events)
     if definition.initial not in states:
-        said = f"the initial state {definition.initial} is not a state"
-        yield definition.place("initial"), said
+        message = f"the initial state {definition.initial} is not a state"
+        yield definition.place("initial"), message
     for state in definition.final - states:
         yield definition.place("final"), f"the final state {state} is not a state"
     entries: tuple[Transition | NoTransition, ...] = (
@@ -325,61 +354,70 @@ def _unknown_names(definition: Definition) -> Iterable[Problem]:
 
 
 def _cell_problems(definition: Definition) -> Iterable[Problem]:
-    """Every (state, event) must be exactly one of: transitions, ignored, impossible."""
-    without: dict[tuple[str, str], list[str]] = {}
+    """Yield a problem for each (state, event) pair that is not defined exactly once.
+
+    Each pair must have transitions, be ignored, or be impossible.
+    """
+    no_transition_places: dict[tuple[str, str], list[str]] = {}
     for entry in (*definition.ignored, *definition.impossible):
         for state in entry.source:
-            without.setdefault((state, entry.trigger), []).append(entry.place)
+            no_transition_places.setdefault((state, entry.trigger), []).append(entry.place)
     for state in definition.states:
         for event in definition.events:
             cell = f"({state}, {event})"
             transitions = definition.transitions_of(state, event)
-            places = without.get((state, event), [])
-            said = len(places) + bool(transitions)
-            if said == 0 and event not in definition.automatic:
+            places = no_transition_places.get((state, event), [])
+            times_defined = len(places) + bool(transitions)
+            if times_defined == 0 and event not in definition.automatic:
                 place = definition.place("events", event)
                 yield place, f"{cell} has no transition, and is neither ignored nor impossible"
-            elif said > 1:
+            elif times_defined > 1:
                 yield places[-1], f"{cell} is defined twice"
             elif transitions:
-                yield from ((t.place, f"{cell}: {p}") for t, p in _order(transitions, definition))
+                yield from (
+                    (t.place, f"{cell}: {p}") for t, p in _order_problems(transitions, definition)
+                )
 
 
-def _order(
+def _order_problems(
     transitions: tuple[Transition, ...], definition: Definition
 ) -> Iterable[tuple[Transition, str]]:
-    """What is wrong with the order of the transitions of one cell, and with which."""
-    *first, last = transitions
-    if first and last.trigger == RECONCILE:
+    """Yield the mistakes in the order of the transitions for one state and event.
+
+    Each result is the transition to report, and a message.
+    """
+    *earlier, last = transitions
+    if earlier and last.trigger == RECONCILE:
         yield last, "reconcile has this state twice: list all its actions in one entry"
         return
-    if any(not transition.conditions for transition in first):
+    if any(not transition.conditions for transition in earlier):
         yield last, "a transition after one without conditions is never reached"
     if last.conditions and last.trigger not in definition.automatic:
-        said = "the last transition has conditions: add one without conditions as a fallback"
-        yield last, said
+        message = "the last transition has conditions: add one without conditions as a fallback"
+        yield last, message
     if len({transition.conditions for transition in transitions}) < len(transitions):
         yield last, "two transitions with the same conditions"
 
 
-def _shape_problems(definition: Definition) -> Iterable[Problem]:
-    arrows = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source} - {
+def _graph_problems(definition: Definition) -> Iterable[Problem]:
+    """Yield a problem for each unreachable state, dead end, or final state that can be left."""
+    edges = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source} - {
         (state, state) for state in definition.states
     }
     reached = {definition.initial}
-    while more := {dest for source, dest in arrows if source in reached} - reached:
-        reached |= more
+    while newly_reached := {dest for source, dest in edges if source in reached} - reached:
+        reached |= newly_reached
     for state in definition.states:
         if state not in reached:
-            said = f"state {state} is never reached: no reachable transition has it as dest"
-            yield definition.place("states", state), said
-    ways_out = {source for source, _ in arrows}
+            message = f"state {state} is never reached: no reachable transition has it as dest"
+            yield definition.place("states", state), message
+    states_with_exit = {source for source, _ in edges}
     for state in definition.states:
-        if state in definition.final and state in ways_out:
+        if state in definition.final and state in states_with_exit:
             yield (
                 definition.place("states", state),
                 f"state {state} is final but has an outgoing transition",
             )
-        if state not in definition.final and state not in ways_out:
-            said = f"state {state} is a dead end: add a transition with a dest, or make it final"
-            yield definition.place("states", state), said
+        if state not in definition.final and state not in states_with_exit:
+            message = f"state {state} is a dead end: add a transition with a dest, or make it final"
+            yield definition.place("states", state), message

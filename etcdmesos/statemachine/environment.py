@@ -29,7 +29,7 @@ class Environment:
     """Commands that the controller may send while a failed save waits for its retry."""
 
     def __init_subclass__(cls) -> None:
-        """Raises TypeError for mistakes that would let a wrong controller pass."""
+        """Raise TypeError for mistakes in a subclass that would let a wrong controller pass."""
         for name, value in vars(cls).items():
             if isinstance(value, list | dict | set) and not name.startswith("__"):
                 raise TypeError(f"all runs would share {cls.__name__}.{name}: set it in __init__")
@@ -38,14 +38,19 @@ class Environment:
                 raise TypeError(f"{method.__qualname__} must not use `yield` or `async`")
 
     def carry_out(self, command: Command, /) -> Events:
-        """Apply `command`.  Return None for CommandDone, or else the outcome and any events that
-        follow it."""
+        """Apply `command` to the modelled system.
+
+        Return None for CommandDone, or else the outcome and any events that follow it.
+        """
 
     def check(self, model: Any, /) -> None:
         """Assert what must always hold.  Called after each step, with the controller's model."""
 
     def settled(self, _model: Any, /) -> bool:
-        """Whether the controller has done its job.  This must become true once faults stop."""
+        """Return whether the controller has done its job.
+
+        This must become true once faults stop.
+        """
         return True
 
     def process_started(self) -> None:
@@ -83,24 +88,27 @@ def happens(
 
 
 def happenings(environment: Environment) -> dict[str, float]:
-    """The methods that are marked with `happens`, and how often each may be called."""
+    """Return the names of the methods marked with `happens`, and how often each may be called."""
     marked = getmembers(type(environment), lambda member: hasattr(member, "happening"))
     return {name: method.happening.times for name, method in marked}
 
 
 def possible(environment: Environment, left: Mapping[str, float]) -> list[str]:
-    """The marked methods that may be called now, given how many calls of each are `left`."""
+    """Return the names of the methods marked with `happens` that may be called now.
+
+    `left` has the remaining number of calls for each method.
+    """
     names = (name for name, times in left.items() if times > 0)
     return [name for name in names if getattr(environment, name).happening.when(environment)]
 
 
 def listed(events: Events) -> tuple[Event, ...]:
-    """The result of an Environment's method, as a tuple."""
+    """Return the result of an Environment's method as a tuple of events."""
     return (events,) if isinstance(events, Event) else tuple(events or ())
 
 
 def check(environment: Environment, model: Any) -> None:
-    """Call `environment.check`, and do not ignore a result that was meant as a verdict."""
+    """Call `environment.check`.  Raises TypeError if it returns a value instead of asserting."""
     method: Callable[[Any], object] = environment.check
     if method(model) is not None:
         raise TypeError(f"{type(environment).__name__}.check must use `assert`, not return a value")

@@ -63,13 +63,13 @@ class Exploration:
         bounds = f"at most {self.faults} fault{'s' * (self.faults != 1)}"
         if self.seconds < math.inf:
             bounds += f", in the first {self.seconds:g} s"
-        said = f"no error in {self.states:,} states ({bounds})."
+        summary = f"no error in {self.states:,} states ({bounds})."
         if self.unreached:
-            said += f"  Never reached: {', '.join(self.unreached)}."
+            summary += f"  Never reached: {', '.join(self.unreached)}."
         if not self.complete:
-            said += "  Lower `seconds` or `faults`, or raise `max_states`."
+            summary += "  Lower `seconds` or `faults`, or raise `max_states`."
         verdict = "Complete" if self.complete else "Incomplete"
-        return f"{verdict}: {said}\n{self.coverage}".rstrip()
+        return f"{verdict}: {summary}\n{self.coverage}".rstrip()
 
 
 def explore(
@@ -124,6 +124,8 @@ def explore(
 
 @frozen
 class _Bounds:
+    """The limits of a search, from the arguments of `explore`."""
+
     faults: int
     failed_retry: bool
     """Whether the command after a lost response may fail in addition to `faults`."""
@@ -133,7 +135,10 @@ class _Bounds:
 
     @property
     def shortest_downtime(self) -> float:
-        """A restart in no time matters only under a time limit, which a downtime would use up."""
+        """Return the shortest downtime after a crash that the search tries.
+
+        An instant restart matters only under a time limit, which a longer downtime would use up.
+        """
         return QUICK_RESTART if self.seconds == math.inf else 0.0
 
 
@@ -149,6 +154,7 @@ class _Move:
 
     @property
     def faults(self) -> tuple[CallFault, ...]:
+        """Return all faults that this move injects."""
         return tuple(filter(None, (self.fault, *self.saves)))
 
 
@@ -160,12 +166,13 @@ class _Process(VirtualProcess):
         self.events_left, self.bounds = events, bounds
         self.faults: tuple[CallFault, ...] = ()
         self.retry_may_fail = False
+        """Whether the next command may fail without counting against the limit of faults."""
         self.saves = 0
-        """How many the last move attempted."""
-        self._planned: Iterator[CallFault | None] = iter(())
+        """The number of saves that the last move attempted."""
+        self._planned_save_faults: Iterator[CallFault | None] = iter(())
 
     def fork(self) -> Self:
-        """An independent copy with an empty transcript."""
+        """Return an independent copy with an empty transcript."""
         other = copy(self)
         for name, value in vars(self).items():
             if isinstance(value, list | dict):
@@ -177,7 +184,10 @@ class _Process(VirtualProcess):
         return other
 
     def identity(self, number: Numbering) -> int:
-        """Equal for two processes with the same future, given the same number of faults."""
+        """Return a number that identifies this process's state in the search.
+
+        Two processes with the same identity and the same number of faults have the same future.
+        """
         sent = zip(self.under_way, self.asked_while, strict=True)
         unordered = (sent, self._responses, self._delayed, self.failed, self.events_left)
         return number(
@@ -190,11 +200,13 @@ class _Process(VirtualProcess):
         )
 
     def moves(self) -> Iterator[_Move]:
-        """All that can happen next."""
+        """Yield every move that can happen next."""
         for command in self.under_way:
             yield _Move(_Process.end, (command, "done"))
         yield from (_Move(_Process._happen, (name,)) for name in self._possible_happenings())
-        yield from (_Move(_Process._send, (n,)) for n in range(len(self.events_left)))
+        yield from (
+            _Move(_Process._deliver_outside_event, (n,)) for n in range(len(self.events_left))
+        )
         wake_at = self._next_timer
         if wake_at is not None and wake_at <= self.bounds.seconds:
             yield _Move(_Process.wake, (wake_at,))
@@ -205,45 +217,53 @@ class _Process(VirtualProcess):
             yield from self._faulty_moves()
 
     def _faulty_moves(self) -> Iterator[_Move]:
+        """Yield the moves that inject a fault into a command, or crash the process."""
         for command in self.under_way:
             for fault in self._faults_of(command):
-                free = fault == FAILS and self.retry_may_fail and self._handles_failure(command)
-                if free or (self.allows(fault) and fault not in CRASHES_BEFORE):
+                is_failed_retry = (
+                    fault == FAILS and self.retry_may_fail and self._handles_failure(command)
+                )
+                if is_failed_retry or (self.allows(fault) and fault not in CRASHES_BEFORE):
                     yield _Move(_Process._inject, (command, fault), fault)
         for fault in filter(self.allows, CRASHES_BEFORE):  # they hit all commands at once
             yield _Move(_Process._crash, (fault.downtime,), fault)
 
     def _handles_failure(self, command: Command) -> bool:
-        """Otherwise, a failure only delays the next attempt."""
+        """Return whether the chart has an event for a failure of `command`.
+
+        If it has none, a failure only delays the next attempt.
+        """
         chart = self.controller.chart.definition
         return outcome_trigger(chart, command, CommandFailed) in chart.events
 
     def allows(self, fault: CallFault) -> bool:
-        """Whether one more fault of this kind is within the bounds."""
+        """Return whether one more fault of this kind is within the bounds."""
         bounds = self.bounds
         in_time = bounds.shortest_downtime <= fault.downtime <= bounds.seconds - self.now
         possible = fault.result != "crash" or (bounds.crashes and in_time)
         return possible and len(self.faults) < bounds.faults
 
-    def make(self, move: _Move) -> None:
-        """Raises whatever a check raises."""
+    def apply(self, move: _Move) -> None:
+        """Apply `move` to this process.  The error of any failed check propagates."""
         if move.fault and self.bounds.failed_retry:
-            soon = move.fault.downtime <= self.bounds.shortest_downtime
-            self.retry_may_fail = move.fault.takes_effect and soon
+            no_long_downtime = move.fault.downtime <= self.bounds.shortest_downtime
+            self.retry_may_fail = move.fault.takes_effect and no_long_downtime
         elif move.method is _Process.end:
             self.retry_may_fail = False
         self.faults += move.faults
-        self.saves, self._planned = 0, iter(move.saves)
+        self.saves, self._planned_save_faults = 0, iter(move.saves)
         move.method(self, *move.arguments)
 
-    def _send(self, which: int) -> None:
+    def _deliver_outside_event(self, index: int) -> None:
+        """Deliver one of the remaining outside events.  Each occurs only once in a run."""
         events = self.events_left
-        self.events_left = events[:which] + events[which + 1 :]
-        self.hear(events[which])
+        self.events_left = events[:index] + events[index + 1 :]
+        self.hear(events[index])
 
     def _next_save_fault(self) -> CallFault | None:
+        """Count a save, and return the fault that the current move has planned for it, if any."""
         self.saves += 1
-        return next(self._planned, None)
+        return next(self._planned_save_faults, None)
 
 
 _Path = tuple[_Move, ...]
@@ -261,15 +281,17 @@ class _Search:
         self._root = root
         self._number = Numbering()
         self._rounds: dict[tuple[int, float], list[tuple[int, int, _Process, _Path]]] = {}
-        """The moves that are left: heaps of a path, and of the process before its last move."""
-        self._order = count()
+        """The moves that remain to be tried, by (number of faults, total downtime).  Each heap
+        entry has the path's length, a tie breaker, the process before the last move, and the
+        path."""
+        self._tie_breaker = count()
         self._visited: dict[int, bool] = {}
-        """By identity, with `retry_may_fail`."""
-        self._settling: set[int] = set()
+        """The identity of each visited state, and whether it was visited with `retry_may_fail`."""
+        self._known_to_settle: set[int] = set()
 
     def run(self) -> Counterexample | None:
         """Visit every state, and check that the controller settles from it."""
-        self._plan(self._root, (_Move(_Process._start),))
+        self._enqueue(self._root, (_Move(_Process._start),))
         while self._rounds:
             key = min(self._rounds)
             if counterexample := self._search_round(self._rounds[key]):
@@ -277,22 +299,24 @@ class _Search:
             del self._rounds[key]
         return None
 
-    def _plan(self, before: _Process, path: _Path) -> None:
+    def _enqueue(self, before: _Process, path: _Path) -> None:
+        """Add `path` to the round for its faults.  `before` is the process before its last move."""
         faults = (*before.faults, *path[-1].faults)
         key = (len(faults), sum(fault.downtime for fault in faults))
-        entry = (len(path), next(self._order), before, path)
+        entry = (len(path), next(self._tie_breaker), before, path)
         heapq.heappush(self._rounds.setdefault(key, []), entry)
 
     def _search_round(self, heap: list[tuple[int, int, _Process, _Path]]) -> Counterexample | None:
+        """Visit the states of one round, shortest path first, and return the first error."""
         states: dict[int, tuple[_Process, _Path]] = {}
         while heap:
             _, _, before, path = heapq.heappop(heap)
             after = before.fork()
             try:
-                after.make(path[-1])
+                after.apply(path[-1])
             except Exception as error:
                 return self._replay(path, error)
-            self._plan_save_faults(before, after, path)
+            self._enqueue_save_faults(before, after, path)
             identity = after.identity(self._number)
             if identity in self._visited and self._visited[identity] >= after.retry_may_fail:
                 continue
@@ -303,44 +327,50 @@ class _Search:
             states.setdefault(identity, (after, path))
             self.largest_round = max(self.largest_round, len(states))
             for move in after.moves():
-                self._plan(after, (*path, move))
+                self._enqueue(after, (*path, move))
         return self._check_states(states)
 
-    def _plan_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
-        """Plan the last move again, with each fault at each of its saves."""
+    def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
+        """Enqueue the last move of `path` again, with each fault at each of its saves."""
         *earlier, move = path
-        for succeeding in range(after.saves - len(move.saves)):
+        for successful_saves in range(after.saves - len(move.saves)):
             for fault in filter(after.allows, SAVE_FAULTS):
-                saves = (*move.saves, *[None] * succeeding, fault)
-                self._plan(before, (*earlier, evolve(move, saves=saves)))
+                saves = (*move.saves, *[None] * successful_saves, fault)
+                self._enqueue(before, (*earlier, evolve(move, saves=saves)))
 
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
+        """Check that no state was changed in place, and that the controller settles from each."""
         for identity, (process, path) in states.items():
             if process.identity(self._number) != identity:
                 message = "a later step changes the model in place: use `context.update`"
                 return self._replay(path, Broken(message))
             try:
-                if identity not in self._settling:
+                if identity not in self._known_to_settle:
                     self._settle(process.fork())
             except Exception as error:
                 return self._replay((*path, _Move(_Process._settle)), error)
         return None
 
     def _settle(self, process: _Process) -> None:
-        passed = set()
+        """Run `process` without faults until it settles, or reaches a state known to settle.
 
-        def known() -> bool:
-            passed.add(identity := process.identity(self._number))
-            return identity in self._settling
+        The states on the way are then known to settle, too.  Raises Broken if it does not settle.
+        """
+        visited = set()
+
+        def visit_and_check() -> bool:
+            visited.add(identity := process.identity(self._number))
+            return identity in self._known_to_settle
 
         # Settling goes beyond the bounds, in one order only, so it does not count as coverage.
         process._coverage = Coverage()
-        process._settle(known)
-        self._settling |= passed
+        process._settle(visit_and_check)
+        self._known_to_settle |= visited
 
     def _replay(self, path: _Path, error: Exception) -> Counterexample:
+        """Run `path` again from the start, to get a transcript of the steps that cause `error`."""
         process = self._root.fork()
         with suppress(Exception):  # the same error
             for move in path:
-                process.make(move)
+                process.apply(move)
         return Counterexample(steps=process._transcript.steps, error=error)

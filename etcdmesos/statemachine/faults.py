@@ -24,7 +24,7 @@ class CallFault:
     downtime: float = 0.0
 
     def outcome(self, command: Command) -> Event:
-        """The event that the controller receives for `command`, unless the process crashes."""
+        """Return the event that the controller gets for `command`, unless the process crashes."""
         if self.result == "failed":
             return CommandFailed(command=command, reason="failed")
         return CommandUnknown(command=command, reason="lost")
@@ -43,12 +43,13 @@ CRASHES_AFTER = tuple(CallFault("takes effect", "crash", True, seconds) for seco
 CRASHES_BEFORE = tuple(CallFault("is pending", "crash", False, seconds) for seconds in DOWNTIMES)
 
 SAVE_FAULTS = (*CRASHES_AFTER, *ERRORS)
-"""A crash before a save leaves the same record as a crash before its step."""
+"""The faults of a save.  A crash before a save is not among them, because it leaves the same record
+as a crash before its step."""
 COMMAND_FAULTS = (*ERRORS, *CRASHES_AFTER, *CRASHES_BEFORE)
 
 
 def command_faults(*, local: bool) -> tuple[CallFault, ...]:
-    """The faults of a command.  The outcome of a local command is never lost."""
+    """Return the faults that can hit a command.  The outcome of a local command is never lost."""
     return tuple(fault for fault in COMMAND_FAULTS if not (local and fault.result == "unknown"))
 
 
@@ -66,34 +67,42 @@ def report_save(
 
 
 class RandomFaults:
-    """Draws the faults of one run.  Runs differ in their rates, so that some get far in a job."""
+    """Draws the faults of one run.  Fault rates differ between runs, so that some runs get far."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
         self._command_rate = random.choice((0.1, 0.4, 0.7, 0.7))
         self._save_rate = random.choice((0.0, 0.1, 0.3))
         self._crashes_often = random.random() < 0.3
-        self._in_doubt = False
+        self._last_outcome_lost = False
 
     def for_save(self, faults: Sequence[CallFault]) -> CallFault | None:
-        """One of `faults`, or None for a success."""
+        """Draw one of `faults` for a save, or None for a success."""
         if self._crashes_often:  # this reveals the fields that are missing from the record
             return self._draw([f for f in faults if f.downtime == QUICK_RESTART], 0.6)
         return self._draw(faults, self._save_rate)
 
     def for_command(self, faults: Sequence[CallFault]) -> CallFault | None:
-        """One of `faults`, or None.  An outage that loses an outcome often fails the retry too."""
-        outage = self._in_doubt and FAILS in faults and self._random.random() < 0.5
+        """Draw one of `faults` for a command, or None for a success.
+
+        An outage that loses an outcome often fails the retry too, so that case is more likely.
+        """
+        outage = self._last_outcome_lost and FAILS in faults and self._random.random() < 0.5
         fault = FAILS if outage else self._draw(faults, self._command_rate)
-        self._in_doubt = fault not in (None, FAILS)
+        self._last_outcome_lost = fault not in (None, FAILS)
         return fault
 
     def _draw(self, faults: Sequence[CallFault], rate: float) -> CallFault | None:
+        """Return a weighted choice from `faults` with probability `rate`, and otherwise None."""
         if not faults or self._random.random() >= rate:
             return None
         return self._random.choices(faults, list(map(_weight, faults)))[0]
 
 
 def _weight(fault: CallFault) -> float:
-    """Most bugs need an effect that the controller does not know about."""
+    """Return the relative probability of `fault`.
+
+    A fault that takes effect counts double, because most bugs need an effect that the controller
+    does not know about.  The variants of a crash, one for each downtime, share one weight.
+    """
     return (2 if fault.takes_effect else 1) / (len(DOWNTIMES) if fault.result == "crash" else 1)

@@ -1,4 +1,8 @@
-"""Reads single type annotations.  The others may use names from `if TYPE_CHECKING`."""
+"""Inspects signatures, and resolves one type annotation at a time.
+
+Resolving all annotations of a function or a class could fail, because some of them may use names
+that are imported only under `if TYPE_CHECKING`.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ _UNEVALUATED: dict[str, Any] = {"annotation_format": 3} if _LAZY else {}
 
 
 def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
-    """The function's parameters; none for a built-in function without a signature."""
+    """Return the function's parameters, or [] for a built-in function without a signature."""
     try:
         return list(inspect.signature(function, **_UNEVALUATED).parameters.values())
     except (TypeError, ValueError):
@@ -22,7 +26,7 @@ def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
 
 
 def accepts(function: Callable[..., Any], count: int) -> bool:
-    """Whether the function's outermost decorator, or else the function, takes `count` arguments."""
+    """Return whether `function`, or its outermost decorator, accepts `count` arguments."""
     try:
         inspect.signature(function, follow_wrapped=False, **_UNEVALUATED).bind(*range(count))
     except TypeError:
@@ -33,19 +37,24 @@ def accepts(function: Callable[..., Any], count: int) -> bool:
 
 
 def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -> Any:
-    """The type that an annotation names.  Raises NameError."""
-    alone = types.SimpleNamespace(__annotations__={"it": annotation})
-    return typing.get_type_hints(alone, scope, dict(names))["it"]
+    """Return the type that an annotation names, looked up in `names` and `scope`.
+
+    Raises NameError if a name is in neither.
+    """
+    holder = types.SimpleNamespace(__annotations__={"it": annotation})
+    return typing.get_type_hints(holder, scope, dict(names))["it"]
 
 
 def unaliased(kind: Any) -> Any:
-    """The value of an alias from a `type` statement.  Other types are returned unchanged."""
+    """Return the value of an alias from a `type` statement.  Other types are returned unchanged."""
     return unaliased(kind.__value__) if type(kind).__name__ == "TypeAliasType" else kind
 
 
 def alternatives(kind: Any) -> tuple[Any, ...]:
-    """The members of a union, or else the type itself."""
+    """Return the members of a union, or else a tuple with the type itself."""
     kind = unaliased(kind)
     if typing.get_origin(kind) not in (typing.Union, types.UnionType):
         return (kind,)
-    return tuple(one for member in typing.get_args(kind) for one in alternatives(member))
+    return tuple(
+        alternative for member in typing.get_args(kind) for alternative in alternatives(member)
+    )

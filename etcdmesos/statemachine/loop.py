@@ -1,7 +1,7 @@
-"""The rules of the loop around a core, without a thread, a clock or a store.
+"""The rules of the event loop around a core, without a thread, a clock or a store.
 
-One event is taken at a time: the core steps, the save is confirmed, the commands are released, in
-that order.  Whoever drives the loop does the waiting and the I/O: `runtime.py` on a thread, the
+Events are processed one at a time.  The core takes a step, the record is saved, and only then are
+the commands sent.  The loop's driver does the waiting and the I/O: `runtime.py` on a thread, or the
 simulation in virtual time.
 """
 
@@ -48,21 +48,21 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 PAUSE_AFTER_ERROR = 1.0
-"""Seconds before the timer may fire again after the core raised: a bug must not become a busy
-loop."""
+"""Seconds until the timer fires after the core has raised.  A bug must not cause a busy loop."""
 
 StepFunction = Callable[[M, Event, float], Step[M, R]]
 StepWatcher = Callable[[Event, M, Step[M, R]], None]
 
 Request = Save[R] | Read | Command
 Turn = Generator[Request[R], Any, None]
-"""What one event asks of the driver, in order.  A Save and a Read need an answer."""
+"""The processing of one event.  It yields requests for the driver to execute in order.  The driver
+must send back the store's response to a Save or a Read."""
 
 STORE_COMMANDS = (LoadRecord, DeleteRecord, PutRecordAside)
 
 
 class Loop(Generic[M, R]):
-    """Takes events into one core.  Not before the turn of one has ended may the next be taken."""
+    """Feeds events to one core.  The driver must finish each event's turn before the next."""
 
     def __init__(
         self,
@@ -71,32 +71,34 @@ class Loop(Generic[M, R]):
         on_step: StepWatcher[M, R],
         on_error: Callable[[Event, Exception], None],
     ) -> None:
-        """`on_step` sees every event with the model before it and the step it led to, after the
-        commands went out.  `on_error` is told when the core raised; what it raises comes out of
-        the turn."""
+        """Create a loop that starts from `model`.
+
+        `on_step` is called after a step's commands are sent, with the event, the previous model and
+        the step.  `on_error` is called if the core raises.  Its own errors propagate to the driver.
+        """
         self.model = model
-        """As of the last step whose save was confirmed: what is told of it is still true if the
-        process ends now."""
+        """The model of the last step whose save did not fail.  Status that is reported from it
+        stays true if the process exits now."""
         self.wake_at: float | None = None
-        """When TimerFired is wanted, unless another event comes first."""
+        """When to deliver TimerFired, unless another event arrives first."""
         self.urgent: deque[Event] = deque()
-        """Events to be taken before any other."""
+        """The events that the driver must deliver before any other."""
         self.store: StoreView[R] = StoreView()
         self._latest = model
-        """The core's: what it decided may not be saved yet."""
+        """The model that the core gets next.  It may contain decisions that are not saved yet."""
         self._step = step
         self._on_step = on_step
         self._on_error = on_error
 
     def take(self, event: Event, now: float) -> Turn[R]:
-        """Let the core step, and ask for what the step wants."""
+        """Run the core on `event`.  Yield the requests to save the record, then the commands."""
         before = self._latest
         try:
             step = self._with_missing_save(self._step(before, event, now))
         except Exception as error:
-            # The model stays as it was: an event that cannot be taken in must not end the loop.
-            # But the command that it ended is under way no more.
-            self._latest = _without_outcome(before, event, now)
+            # One bad event must not stop the loop, so keep the previous model.  If the event
+            # completed a command, record that, or the command would stay in progress forever.
+            self._latest = _with_unknown_outcome(before, event, now)
             self.wake_at = now + PAUSE_AFTER_ERROR
             self._on_error(event, error)
             return
@@ -107,7 +109,7 @@ class Loop(Generic[M, R]):
             self.model = step.model
             yield from step.commands
         else:
-            self._drop(step.commands, failure)
+            self._report_failed_save(step.commands, failure)
         self._on_step(event, before, step)
 
     def _with_missing_save(self, step: Step[M, Any]) -> Step[M, R]:
@@ -118,27 +120,33 @@ class Loop(Generic[M, R]):
         model, commands = step.model, step.commands
         if not isinstance(model, Durable) or step.save is not None or model.save_at is not None:
             return step
-        sends = any(not isinstance(command, Exit) for command in commands)
+        sends_commands = any(not isinstance(command, Exit) for command in commands)
         uses_store = any(isinstance(command, STORE_COMMANDS) for command in commands)
-        if not sends or uses_store or not self.store.lacks(model.record):
+        if not sends_commands or uses_store or not self.store.lacks(model.record):
             return step
         return evolve(step, save=model.record)
 
     def loaded(self, answer: R | StoreError | None) -> Event:
-        """Note the store's answer to LoadRecord, and return the event for the core."""
+        """Remember the store's response to LoadRecord, and return the event for the core."""
         if not isinstance(answer, StoreError):
             self.store.confirm(answer)
         return after_loading(answer)
 
     def erased(self, command: Command, answer: str | StoreError | None) -> None:
-        """Tell the core next how `command` ended, which was to take the record away: whatever it
-        took in before that would be saved, and be a record again."""
+        """Make the outcome of DeleteRecord or PutRecordAside the core's next event.
+
+        If the core got another event first, it could save that step and so recreate the record.
+        """
         if not isinstance(answer, StoreError):
             self.store.confirm(None, erased=True)
-        self.urgent.append(_after_erasing(command, answer))
+        self.urgent.append(_erase_outcome(command, answer))
 
-    def _drop(self, commands: tuple[Command, ...], failure: StoreError) -> None:
-        """Nothing may be decided on a record that was not confirmed before the core knows."""
+    def _report_failed_save(self, commands: tuple[Command, ...], failure: StoreError) -> None:
+        """Make SaveFailed the core's next event, followed by a failure for each unsent command.
+
+        These events are urgent, because the core must not decide anything more on the assumption
+        that its record was saved.
+        """
         self.urgent.append(
             SaveFailed(
                 reason=str(failure),
@@ -152,15 +160,17 @@ class Loop(Generic[M, R]):
         )
 
 
-def _without_outcome(model: M, event: Event, now: float) -> M:
+def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
     """Return `model` with an unknown outcome for the command that `event` completed."""
     if queue := queue_of(model):
         model = changed(model, {queue_field(model): advanced(queue, event, now)})
-    asked = getattr(model, "commands_asked", ())
-    if (known := ended_by(asked, event)) is None:
+    requests = getattr(model, "commands_asked", ())
+    if (completed := ended_by(requests, event)) is None:
         return model
-    lost = CommandUnknown(command=known.command, reason="its outcome could not be processed")
-    return changed(model, {"commands_asked": ended(asked, known, lost, now)})
+    unknown_outcome = CommandUnknown(
+        command=completed.command, reason="its outcome could not be processed"
+    )
+    return changed(model, {"commands_asked": ended(requests, completed, unknown_outcome, now)})
 
 
 def endless(event: Event, before: M, step: Step[M, R], now: float) -> str:
@@ -169,24 +179,27 @@ def endless(event: Event, before: M, step: Step[M, R], now: float) -> str:
     The core is a pure function, so it repeats the same step on an unchanged model.
     """
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
-        said = f"{_state(before)}the timer is set to a time in the past"
+        problem = f"{_state_prefix(before)}the timer is set to a time in the past"
     elif isinstance(event, CommandDone | CommandFailed | CommandUnknown) and (
         event.command in step.commands and not isinstance(event.command, Exit)
     ):
-        how = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
-        said = f"{_state(before)}{type(event.command).__name__} {how} and is requested again"
+        result = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
+        problem = (
+            f"{_state_prefix(before)}{type(event.command).__name__} {result} and is requested again"
+        )
     else:
         return ""
-    return f"{said}, and nothing has changed" if before == step.model else ""
+    return f"{problem}, and nothing has changed" if before == step.model else ""
 
 
-def _state(model: object) -> str:
+def _state_prefix(model: object) -> str:
+    """Return "while <state>, " to start a message, or "" if the model has no state."""
     state = getattr(model, "phase", "")
     return f"while {state}, " if state else ""
 
 
 def after_loading(answer: R | StoreError | None) -> Event:
-    """What a core hears when the record was read, or could not be."""
+    """Return the event for the result of reading the record: RecordLoaded or RecordUnavailable."""
     if not isinstance(answer, StoreError):
         return RecordLoaded(record=answer)
     return RecordUnavailable(
@@ -197,38 +210,41 @@ def after_loading(answer: R | StoreError | None) -> Event:
     )
 
 
-def _after_erasing(command: Command, answer: str | StoreError | None) -> Event:
-    """What a core hears when the record was deleted or put aside (`answer` is its new name), or
-    could not be."""
-    if isinstance(answer, SaveUnknown):
-        return CommandUnknown(command=command, reason=str(answer))
-    if isinstance(answer, StoreError):
-        return CommandFailed(command=command, reason=str(answer))
-    return CommandDone(command=command) if answer is None else RecordPutAside(name=answer)
+def _erase_outcome(command: Command, result: str | StoreError | None) -> Event:
+    """Return the event for the result of deleting or renaming the record.
+
+    `result` is None after a deletion, the new name after a rename, or the store's error.
+    """
+    if isinstance(result, SaveUnknown):
+        return CommandUnknown(command=command, reason=str(result))
+    if isinstance(result, StoreError):
+        return CommandFailed(command=command, reason=str(result))
+    return CommandDone(command=command) if result is None else RecordPutAside(name=result)
 
 
 class Ports:
-    """Who carries out which commands."""
+    """Routes each command to the port that executes its class."""
 
     def __init__(self) -> None:
-        self._by_kind: dict[type, CommandPort[Command]] = {}
+        self._by_command_class: dict[type, CommandPort[Command]] = {}
 
     def attach(self, port: CommandPort[Command]) -> None:
-        """Give `port` the commands it carries out.  Raises ValueError if another has one."""
-        for kind in port.carries_out:
-            if kind in self._by_kind:
-                raise ValueError(f"two ports handle {kind.__name__}")
-            self._by_kind[kind] = port
+        """Route the port's command classes to it.  Raises ValueError if another port has one."""
+        for command_class in port.carries_out:
+            if command_class in self._by_command_class:
+                raise ValueError(f"two ports handle {command_class.__name__}")
+            self._by_command_class[command_class] = port
 
     def submit(self, command: Command) -> CommandFailed | None:
-        """Begin `command`; returns the failure when nobody can."""
-        port = self._by_kind.get(type(command))
+        """Pass `command` to its port.  Return a CommandFailed if no port handles it."""
+        port = self._by_command_class.get(type(command))
         if port is None:
             return CommandFailed(command=command, reason="no port handles this command")
         port.submit(command)
         return None
 
     def close(self) -> None:
-        # One port has several kinds, and need not be hashable.
-        for port in {id(port): port for port in self._by_kind.values()}.values():
+        """Close each port once."""
+        # A port may handle several classes and may not be hashable, so deduplicate by id.
+        for port in {id(port): port for port in self._by_command_class.values()}.values():
             port.close()

@@ -18,7 +18,7 @@ class Numbering:
         self._numbers: dict[Hashable, int] = {}
 
     def __call__(self, value: Any) -> int:
-        """Raises TypeError for a value whose contents cannot be read."""
+        """Return the number of `value`.  Raises TypeError if its contents cannot be read."""
         kind = type(value)
         key: Hashable
         if kind in ATOMS:
@@ -30,18 +30,22 @@ class Numbering:
         return self._numbers.setdefault(key, len(self._numbers))
 
     def _attributes(self, value: Any) -> Hashable:
-        """A subclass of a container or of an attrs class may have attributes of its own."""
+        """Return a hashable key for the instance attributes of `value` that are not attrs fields.
+
+        A subclass of a container or of an attrs class may have such attributes.
+        """
         attributes = getattr(value, "__dict__", None)
         if not attributes or isinstance(value, CONSTANTS):
             return None
-        fields = {one.name for one in getattr(type(value), "__attrs_attrs__", ())}
+        fields = {field.name for field in getattr(type(value), "__attrs_attrs__", ())}
         return frozenset((name, self(attributes[name])) for name in attributes.keys() - fields)
 
     def _contents(self, value: Any) -> Any:
+        """Return a hashable key for the items or the fields of `value`."""
         if isinstance(value, (tuple, list)):
             return tuple(map(self, value))
         if (fields := getattr(type(value), "__attrs_attrs__", None)) is not None:
-            return tuple([self(getattr(value, one.name)) for one in fields])
+            return tuple([self(getattr(value, field.name)) for field in fields])
         if isinstance(value, Mapping):
             return tuple(map(self, value.items()))
         if isinstance(value, Set):

@@ -1,6 +1,7 @@
 """Sends commands that have the same `order_key` one at a time, in order.
 
-The queue is part of the model, so the order holds for every runtime and every adapter.  Pure.
+The queue is part of the model, so the order holds for every runtime and every adapter.  All
+functions here are pure.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class Queued:
     command: Command
     stage: Stage
     requested_in: str = ""
-    """The state of the chart at that time."""
+    """The chart's state when the command was requested."""
     until: float = math.inf
     """When a command in doubt releases its key.  `advanced` sets it."""
 
@@ -38,50 +39,66 @@ Queue = tuple[Queued, ...]
 
 
 def in_doubt(commands: Iterable[Command]) -> Queue:
-    """The queue of a process whose predecessor had these commands in progress."""
-    return tuple(Queued(one, Stage.IN_DOUBT) for one in commands if one.order_key is not None)
+    """Return the initial queue of a process whose predecessor had these commands in progress."""
+    return tuple(
+        Queued(command, Stage.IN_DOUBT) for command in commands if command.order_key is not None
+    )
 
 
 def holders(queue: Queue) -> Iterable[Command]:
-    """The commands that may still take effect."""
-    return (one.command for one in queue if one.stage is not Stage.WAITING)
+    """Return the commands that hold their key, because they may still take effect."""
+    return (entry.command for entry in queue if entry.stage is not Stage.WAITING)
 
 
 def blocks(queue: Iterable[Queued], command: Command) -> bool:
-    """Whether `command` must wait.  A retry need not: it does not matter which copy is last."""
+    """Return whether an entry in `queue` has the same key, so that `command` must wait.
+
+    A retry does not wait for its own lost attempt, because it does not matter which one acts last.
+    """
     return any(
-        one.command.order_key == command.order_key
-        and not (one.stage is Stage.IN_DOUBT and one.command == command)
-        for one in queue
+        entry.command.order_key == command.order_key
+        and not (entry.stage is Stage.IN_DOUBT and entry.command == command)
+        for entry in queue
     )
 
 
 def advanced(queue: Queue, event: Event, now: float) -> Queue:
-    """The queue without the commands that can no longer take effect after `event`."""
-    ended = ended_by((Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event)
-    left = []
-    for one in queue:
-        if ended is not None and one.stage is Stage.SENT and one.command == ended.command:
+    """Return the queue without the commands that can no longer take effect after `event`.
+
+    A command with an unknown outcome stays in doubt, and holds its key, for its `longest_delay`.
+    """
+    completed = ended_by((Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event)
+    remaining = []
+    for entry in queue:
+        if (
+            completed is not None
+            and entry.stage is Stage.SENT
+            and entry.command == completed.command
+        ):
             if not isinstance(event, CommandUnknown):
                 continue
-            one = evolve(one, stage=Stage.IN_DOUBT)
-        if one.stage is Stage.IN_DOUBT and one.until == math.inf:
-            one = evolve(one, until=now + one.command.longest_delay)
-        if now < one.until:
-            left.append(one)
-    return tuple(left)
+            entry = evolve(entry, stage=Stage.IN_DOUBT)
+        if entry.stage is Stage.IN_DOUBT and entry.until == math.inf:
+            entry = evolve(entry, until=now + entry.command.longest_delay)
+        if now < entry.until:
+            remaining.append(entry)
+    return tuple(remaining)
 
 
 def dispatched(
     queue: Queue, commands: tuple[Command, ...], state: str
 ) -> tuple[Queue, tuple[Command, ...]]:
-    """Add a step's commands.  Returns the new queue, and the commands to send now."""
-    added = (Queued(one, Stage.WAITING, state) for one in commands if one.order_key is not None)
+    """Add a step's commands to the queue.  Return the new queue, and the commands to send now."""
+    added = (
+        Queued(command, Stage.WAITING, state)
+        for command in commands
+        if command.order_key is not None
+    )
     ahead: list[Queued] = []
     sent = []
-    for one in (*queue, *added):
-        if one.stage is Stage.WAITING and not blocks(ahead, one.command):
-            one = evolve(one, stage=Stage.SENT)
-            sent.append(one.command)
-        ahead.append(one)
-    return tuple(ahead), (*sent, *(one for one in commands if one.order_key is None))
+    for entry in (*queue, *added):
+        if entry.stage is Stage.WAITING and not blocks(ahead, entry.command):
+            entry = evolve(entry, stage=Stage.SENT)
+            sent.append(entry.command)
+        ahead.append(entry)
+    return tuple(ahead), (*sent, *(command for command in commands if command.order_key is None))

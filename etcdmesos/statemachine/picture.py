@@ -21,7 +21,7 @@ from etcdmesos.statemachine.definition import (
 
 
 def markdown(definition: Definition) -> str:
-    """The whole document of `definition`."""
+    """Return the Markdown page for a chart."""
     return "\n".join(
         [
             f"# The {definition.name} chart",
@@ -38,16 +38,16 @@ def markdown(definition: Definition) -> str:
             "",
             *(f"- **{state}**: {meaning}" for state, meaning in definition.states.items()),
             "",
-            *_invariants(definition),
-            *_automatic(definition),
-            *_reconciled(definition),
-            *_events(definition),
+            *_invariants_section(definition),
+            *_automatic_section(definition),
+            *_reconcile_section(definition),
+            *_events_section(definition),
         ]
     )
 
 
 def picture(definition: Definition) -> str:
-    """The changes of state, as `transitions` draws them for Mermaid."""
+    """Return a Mermaid diagram of the chart's state changes, drawn by `transitions`."""
     machine = GraphMachine(
         states=list(definition.states),
         initial=definition.initial,
@@ -66,18 +66,20 @@ def picture(definition: Definition) -> str:
                 conditions=list(transition.conditions),
                 label="automatic" if transition.trigger == AUTOMATIC else transition.trigger,
             )
-    drawn = str(machine.get_combined_graph().draw(None))
-    return "\n".join(line.rstrip() for line in drawn.splitlines())
+    diagram = str(machine.get_combined_graph().draw(None))
+    return "\n".join(line.rstrip() for line in diagram.splitlines())
 
 
-def _invariants(definition: Definition) -> Iterable[str]:
+def _invariants_section(definition: Definition) -> Iterable[str]:
+    """Yield the Markdown lines that list the chart's invariants, if it has any."""
     if definition.invariants:
         yield from ("## Invariants", "")
         yield from (f"{number}. {text}" for number, text in enumerate(definition.invariants, 1))
         yield ""
 
 
-def _automatic(definition: Definition) -> Iterable[str]:
+def _automatic_section(definition: Definition) -> Iterable[str]:
+    """Yield the Markdown table of automatic transitions, if the chart has any."""
     rows = [t for t in definition.transitions if t.trigger == AUTOMATIC]
     if rows:
         yield from ("## Automatic transitions", "")
@@ -90,7 +92,8 @@ def _automatic(definition: Definition) -> Iterable[str]:
         yield ""
 
 
-def _reconciled(definition: Definition) -> Iterable[str]:
+def _reconcile_section(definition: Definition) -> Iterable[str]:
+    """Yield the Markdown table of each state's `reconcile` actions, if the chart has any."""
     rows = [t for t in definition.transitions if t.trigger == RECONCILE]
     if rows:
         yield from ("## Reconcile actions by state", "")
@@ -100,8 +103,8 @@ def _reconciled(definition: Definition) -> Iterable[str]:
         yield ""
 
 
-def _events(definition: Definition) -> Iterable[str]:
-    """The result of each event: as a list with reasons, then as a table with a column per state."""
+def _events_section(definition: Definition) -> Iterable[str]:
+    """Yield the result of each event: a list with reasons, then a table with a column per state."""
     events = [event for event in definition.events if event not in (AUTOMATIC, RECONCILE)]
     yield from ("## Events", "")
     yield from ("Each entry has the form `states: [conditions] actions → next state; reason`.", "")
@@ -109,14 +112,14 @@ def _events(definition: Definition) -> Iterable[str]:
         yield f"- `{event}`: {definition.events[event]}"
         for row in definition.transitions:
             if row.trigger == event:
-                yield f"  - {_states(definition, row.source)}: {_outcome(row)}; {row.why}"
-        for word, entries in (
+                yield f"  - {_states(definition, row.source)}: {_effect(row)}; {row.why}"
+        for label, entries in (
             ("ignored", definition.ignored),
             ("impossible", definition.impossible),
         ):
             for entry in entries:
                 if entry.trigger == event:
-                    yield f"  - {_states(definition, entry.source)}: {word}; {entry.why}"
+                    yield f"  - {_states(definition, entry.source)}: {label}; {entry.why}"
     yield from ("", "## Every state and event", "")
     yield f"| event | {' | '.join(definition.states)} |"
     yield "|---" * (len(definition.states) + 1) + "|"
@@ -127,25 +130,32 @@ def _events(definition: Definition) -> Iterable[str]:
 
 
 def cell(definition: Definition, state: str, event: str) -> str:
-    """What an event leads to in one state."""
+    """Return the table cell for an event in a state: its transitions, `-` or `!`.
+
+    `-` means that the event is ignored, and `!` that it is impossible.
+    """
     if rows := definition.transitions_of(state, event):
-        return "<br>".join(_outcome(row) for row in rows)
-    return "-" if _has(definition.ignored, state, event) else "!"
+        return "<br>".join(_effect(row) for row in rows)
+    return "-" if _covers(definition.ignored, state, event) else "!"
 
 
-def _has(entries: Iterable[NoTransition], state: str, event: str) -> bool:
+def _covers(entries: Iterable[NoTransition], state: str, event: str) -> bool:
+    """Return whether one of `entries` applies to `event` in `state`."""
     return any(entry.trigger == event and state in entry.source for entry in entries)
 
 
-def _outcome(row: Transition) -> str:
+def _effect(row: Transition) -> str:
+    """Format a transition as `[conditions] actions → next state`."""
     conditions = f"[{', '.join(row.conditions)}] " if row.conditions else ""
     dest = f" → **{row.dest}**" if row.dest else ""
     return f"{conditions}{', '.join(row.before) or 'reconcile'}{dest}"
 
 
 def _states(definition: Definition, states: tuple[str, ...]) -> str:
+    """Format a list of states, or "any state" if it has all states of the chart."""
     return "any state" if states == tuple(definition.states) else ", ".join(states)
 
 
 def _code(names: tuple[str, ...]) -> str:
+    """Format names as Markdown code, or as "-" if there are none."""
     return ", ".join(f"`{name}`" for name in names) or "-"

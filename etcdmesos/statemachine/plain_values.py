@@ -1,8 +1,8 @@
-"""Frozen attrs values as plain data, and back: what the small messages of executors need of cattrs.
+"""Converts frozen attrs values to and from JSON data, for the executors' small messages.
 
-Executors are fetched on every launch and start while others wait, so they do without cattrs itself
-(a third more time to import).  Understood are attrs classes of str, int, float, bool, enumerations,
-tuples, mappings from str, optional ones of these, and each other.
+An executor is fetched on every launch, and the cluster waits while it starts.  It therefore avoids
+cattrs, which would add a third to its import time.  The supported types are str, int, float, bool,
+enums, tuples, mappings with str keys, optional values, and attrs classes of all these.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import attrs
 
 
 def plain(value: Any) -> Any:
-    """`value` as JSON has it."""
+    """Convert `value` to JSON data: dicts, lists and scalars."""
     if attrs.has(type(value)):
         return {
             field.name: plain(getattr(value, field.name)) for field in attrs.fields(type(value))
@@ -27,65 +27,73 @@ def plain(value: Any) -> Any:
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, tuple):
-        return [plain(one) for one in value]
+        return [plain(item) for item in value]
     if isinstance(value, Mapping):
-        return {key: plain(one) for key, one in value.items()}
+        return {key: plain(item) for key, item in value.items()}
     return value
 
 
 def structured(kind: Any, data: Any, where: str = "") -> Any:
-    """The value of type `kind` that `data` describes.  Raises ValueError with what is wrong.
+    """Convert JSON data to a value of the type `kind`.  Raises ValueError if it does not fit.
 
-    A field that is missing must have a default, and one that is not known is an error.
+    A missing field must have a default, and an unknown field is an error.  `where` names the data
+    in error messages.
     """
-    origin, arguments = _parts(kind)
+    origin, arguments = _origin_and_arguments(kind)
     if origin in (typing.Union, types.UnionType):
-        [other] = [one for one in arguments if one is not type(None)]
-        return None if data is None else structured(other, data, where)
+        [value_type] = [argument for argument in arguments if argument is not type(None)]
+        return None if data is None else structured(value_type, data, where)
     if origin is tuple:
-        items = _of(list, data, where)
-        kinds = arguments[:1] * len(items) if arguments[1:] == (...,) else arguments
-        if len(kinds) != len(items):
-            raise ValueError(f"{where or 'it'} must have {len(kinds)} values, not {len(items)}")
-        return tuple(structured(kind, one, where) for kind, one in zip(kinds, items, strict=True))
+        items = _require_type(list, data, where)
+        item_types = arguments[:1] * len(items) if arguments[1:] == (...,) else arguments
+        if len(item_types) != len(items):
+            raise ValueError(
+                f"{where or 'it'} must have {len(item_types)} values, not {len(items)}"
+            )
+        return tuple(
+            structured(kind, item, where) for kind, item in zip(item_types, items, strict=True)
+        )
     if origin is not None:
-        pairs = _of(dict, data, where).items()
-        return {key: structured(arguments[1], one, where) for key, one in pairs}
+        pairs = _require_type(dict, data, where).items()
+        return {key: structured(arguments[1], item, where) for key, item in pairs}
     if attrs.has(kind):
-        return _structured_fields(kind, _of(dict, data, where), where)
+        return _structured_fields(kind, _require_type(dict, data, where), where)
     if issubclass(kind, enum.Enum):
         return kind(data)
     if kind is float:
-        number = data if type(data) is int else _of(float, data, where)
-        return _finite(number, where)
-    return _of(kind, data, where)
+        number = data if type(data) is int else _require_type(float, data, where)
+        return _finite_float(number, where)
+    return _require_type(kind, data, where)
 
 
 def _structured_fields(kind: Any, data: dict[str, Any], where: str) -> Any:
-    known = _types(kind)
-    unknown = sorted(set(data) - set(known))
+    """Build the attrs class `kind` from `data`.  Raises ValueError if the fields do not fit."""
+    field_types = _field_types(kind)
+    unknown = sorted(set(data) - set(field_types))
     if unknown:
         raise ValueError(f"{where or kind.__name__} has no field {', '.join(map(repr, unknown))}")
-    given = {name: structured(known[name], value, name) for name, value in data.items()}
+    arguments = {name: structured(field_types[name], value, name) for name, value in data.items()}
     try:
-        return kind(**given)
+        return kind(**arguments)
     except TypeError as error:
         raise ValueError(str(error)) from error
 
 
 @cache
-def _parts(kind: Any) -> tuple[Any, tuple[Any, ...]]:
+def _origin_and_arguments(kind: Any) -> tuple[Any, tuple[Any, ...]]:
     return typing.get_origin(kind), typing.get_args(kind)
 
 
 @cache
-def _types(kind: Any) -> Mapping[str, Any]:
+def _field_types(kind: Any) -> Mapping[str, Any]:
     hints = typing.get_type_hints(kind)
     return {field.name: hints[field.name] for field in attrs.fields(kind)}
 
 
-def _finite(number: float, where: str) -> float:
-    # Python's JSON has NaN, Infinity and integers beyond all floats: no limit can be made of them.
+def _finite_float(number: float, where: str) -> float:
+    """Return `number` as a float.  Raises ValueError unless it is finite."""
+    # Python's JSON parser accepts NaN, Infinity and integers that are too large for a float.  None
+    # of these can serve as a limit.
     try:
         value = float(number)
     except OverflowError:
@@ -95,9 +103,10 @@ def _finite(number: float, where: str) -> float:
     return value
 
 
-def _of(kind: type, data: Any, where: str) -> Any:
-    # True is an int to isinstance, and to nobody else.
+def _require_type(kind: type, data: Any, where: str) -> Any:
+    """Return `data` if its type is exactly `kind`.  Raises ValueError otherwise."""
+    # isinstance would accept True as an int.
     if type(data) is not kind:
-        # Not what it is: it may be a secret.
+        # The message omits the value, because it may be a secret.
         raise ValueError(f"{where or 'it'} must be {kind.__name__}, not {type(data).__name__}")
     return data

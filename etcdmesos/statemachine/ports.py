@@ -15,8 +15,7 @@ C_contra = TypeVar("C_contra", contravariant=True)
 
 
 class Post(Protocol[E_contra]):
-    """Puts an event on the runtime's queue.  Callable from any thread; never blocks, never
-    raises."""
+    """Puts an event on the runtime's queue.  Any thread may call it.  It never blocks or raises."""
 
     def __call__(self, event: E_contra, /) -> None: ...
 
@@ -31,11 +30,11 @@ class CommandPort(Protocol[C_contra]):
 
     @property
     def carries_out(self) -> tuple[type, ...]:
-        """The command classes this port takes; each class belongs to exactly one port."""
+        """Return the command classes that this port executes.  Each class has exactly one port."""
         ...
 
     def submit(self, command: C_contra, /) -> None:
-        """Begin `command`.  Must return at once and not raise."""
+        """Start `command`.  This must return immediately, and must not raise."""
         ...
 
     def close(self) -> None:
@@ -59,7 +58,7 @@ class RecordStore(Protocol[R]):
     """
 
     def load(self) -> R | None:
-        """The stored record, or None if nothing was ever stored.
+        """Return the stored record, or None if nothing was ever stored.
 
         Raises StoreUnavailable if the store does not respond, and RecordUnreadable if its data is
         not a valid record.  Neither error changes the remembered version.
@@ -98,17 +97,17 @@ class ErasableStore(RecordStore[R], Protocol[R]):
 
 
 Clock = Callable[[], float]
-"""Seconds on a monotonic clock.  Only differences are meaningful."""
+"""Returns seconds on a monotonic clock.  Only differences are meaningful."""
 
 
 class NoRecord:
     """A RecordStore that stores nothing."""
 
     def load(self) -> None:
-        """There is nothing."""
+        """Return None, because nothing is ever stored."""
 
     def save(self, record: None, /) -> None:
-        """There is nothing to write."""
+        """Do nothing."""
 
     def close(self) -> None:
-        """There is nothing to release."""
+        """Do nothing."""

@@ -18,15 +18,17 @@ from etcdmesos.statemachine.record_types import SCALARS, field_types, is_mapping
 
 
 def new_converter() -> Converter:
-    """The JSON converter of cattrs, with more types, and without its coercion of wrong values."""
+    """Return cattrs' JSON converter, extended with more types and without coercing wrong values."""
     converter = make_converter(detailed_validation=False)
-    exact = (*SCALARS, dict, list)
-    converter.register_structure_hook_func(lambda kind: kind in exact, _exactly)
+    exact_types = (*SCALARS, dict, list)
+    converter.register_structure_hook_func(lambda kind: kind in exact_types, _require_type)
     for scalar in (str, int, float, bool):
-        converter.register_structure_hook(scalar, _scalar)
-    for text in (Decimal, UUID):
-        converter.register_unstructure_hook(text, str)
-        converter.register_structure_hook(text, lambda data, kind: kind(_exactly(data, str)))
+        converter.register_structure_hook(scalar, _load_scalar)
+    for text_type in (Decimal, UUID):
+        converter.register_unstructure_hook(text_type, str)
+        converter.register_structure_hook(
+            text_type, lambda data, kind: kind(_require_type(data, str))
+        )
     converter.register_unstructure_hook(timedelta, lambda value: value.total_seconds())
     converter.register_structure_hook(timedelta, lambda data, _: timedelta(seconds=data))
     converter.register_unstructure_hook_factory(is_mapping, _mapping_dumper)
@@ -40,75 +42,103 @@ def new_converter() -> Converter:
     return converter
 
 
-def _scalar(data: Any, kind: Any) -> Any:
-    """cattrs also calls this for subclasses, such as an IntEnum."""
-    converted = kind not in SCALARS or (kind is float and type(data) is int)
-    return kind(data) if converted else _exactly(data, kind)
+def _load_scalar(data: Any, kind: Any) -> Any:
+    """Load a str, int, float or bool.  An int is accepted as a float, but nothing else is coerced.
+
+    cattrs also calls this for subclasses, such as an IntEnum, which are built from the data.
+    """
+    needs_conversion = kind not in SCALARS or (kind is float and type(data) is int)
+    return kind(data) if needs_conversion else _require_type(data, kind)
 
 
-def _exactly(data: Any, kind: Any) -> Any:
+def _require_type(data: Any, kind: Any) -> Any:
+    """Return `data` if its type is exactly `kind`.  Raises ValueError otherwise."""
     if type(data) is not kind:
         raise ValueError(f"expected {kind.__name__}, not {type(data).__name__}")
     return data
 
 
 def _dump_time(time: datetime) -> str:
-    """As in RFC 9557, the name of the time zone follows in brackets."""
+    """Return `time` in ISO format.  As in RFC 9557, a time zone's name follows in brackets."""
     return time.isoformat() + (f"[{time.tzinfo}]" if isinstance(time.tzinfo, ZoneInfo) else "")
 
 
 def _load_time(data: str, _kind: Any) -> datetime:
+    """Parse the format of `_dump_time`."""
     text, _, zone = data.removesuffix("]").partition("[")
     time = datetime.fromisoformat(text)
     if not zone:
         return time
     local = time.replace(tzinfo=ZoneInfo(zone))
+    # An hour occurs twice when the clocks go back.  The stored offset tells which one is meant.
     return local.replace(fold=int(local.utcoffset() != time.utcoffset()))
 
 
 def _is_named_tuple(kind: Any) -> bool:
-    """cattrs does not resolve their annotations if these are strings."""
+    """Return whether `kind` is a named tuple.
+
+    These need their own hooks, because cattrs does not resolve their string annotations.
+    """
     return isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields")
 
 
 def _named_tuple_dumper(kind: Any, converter: Converter) -> Callable[[Any], Any]:
-    kinds = field_types(kind).values()
-    return lambda value: list(map(converter.unstructure, value, kinds))
+    """Return a function that converts a named tuple to a list."""
+    item_types = field_types(kind).values()
+    return lambda value: list(map(converter.unstructure, value, item_types))
 
 
 def _named_tuple_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
-    kinds = field_types(kind).values()
-    return lambda data, _: kind(*map(converter.structure, _exactly(data, list), kinds))
+    """Return a function that builds the named tuple `kind` from a list."""
+    item_types = field_types(kind).values()
+    return lambda data, _: kind(*map(converter.structure, _require_type(data, list), item_types))
 
 
 def _is_array(kind: Any) -> bool:
+    """Return whether `kind` is a list, a set, or a tuple of any length."""
     return typing.get_origin(kind) in (list, set, frozenset) or ... in typing.get_args(kind)
 
 
 def _array_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
-    """Unlike the default, this does not split a string into its characters."""
-    make, items = typing.get_origin(kind), typing.get_args(kind)[0]
-    return lambda data, _: make(converter.structure(one, items) for one in _exactly(data, list))
+    """Return a function that loads the collection `kind` from a list.
+
+    Unlike cattrs' default, it does not split a string into its characters.
+    """
+    container, item_type = typing.get_origin(kind), typing.get_args(kind)[0]
+    return lambda data, _: container(
+        converter.structure(item, item_type) for item in _require_type(data, list)
+    )
 
 
 def _object_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
-    """Unlike the default, this does not read an array as an object whose fields are all missing."""
+    """Return a function that loads the attrs class `kind` from a dict.
+
+    Unlike cattrs' default, it does not read an array as an object whose fields are all missing.
+    """
     load = converter.gen_structure_attrs_fromdict(kind)
-    return lambda data, _: load(_exactly(data, dict), kind)
+    return lambda data, _: load(_require_type(data, dict), kind)
 
 
 def _mapping_dumper(kind: Any, converter: Converter) -> Callable[[Any], Any]:
-    """JSON keys are strings, so a mapping with other keys is stored as a list of pairs."""
-    (keys, values), dump = typing.get_args(kind), converter.unstructure
-    make = dict if keys is str else list
-    return lambda value: make((dump(k, keys), dump(v, values)) for k, v in value.items())
+    """Return a function that converts a mapping to JSON data.
+
+    JSON keys are strings, so a mapping with other keys is stored as a list of pairs.
+    """
+    (key_type, value_type), dump = typing.get_args(kind), converter.unstructure
+    container = dict if key_type is str else list
+    return lambda value: container(
+        (dump(k, key_type), dump(v, value_type)) for k, v in value.items()
+    )
 
 
 def _mapping_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
-    keys, values = typing.get_args(kind)
+    """Return a function that loads a mapping from a dict or from a list of pairs."""
+    key_type, value_type = typing.get_args(kind)
 
     def load(data: Any, _kind: Any) -> Any:
-        pairs = data.items() if isinstance(data, dict) else _exactly(data, list)
-        return {converter.structure(k, keys): converter.structure(v, values) for k, v in pairs}
+        pairs = data.items() if isinstance(data, dict) else _require_type(data, list)
+        return {
+            converter.structure(k, key_type): converter.structure(v, value_type) for k, v in pairs
+        }
 
     return load

@@ -20,16 +20,18 @@ class RecordFile:
     def __init__(
         self, path: str | Path, model: type[Durable], commands: Iterable[type[Command]] = ()
     ) -> None:
-        """`commands` are the classes of commands that may be in progress.  Raises BadUsage if
-        another process has locked the file, and TypeError if a saved field has an unsupported
-        type."""
+        """Lock the file at `path`.  `commands` are the command classes that may be in progress.
+
+        Raises BadUsage if another process has locked the file, and TypeError if a saved field has
+        an unsupported type.
+        """
         self._path = Path(path)
-        self._text = RecordText(model, commands, place=path)
+        self._codec = RecordText(model, commands, place=path)
         lock = self._path.with_name(f"{self._path.name}.lock")
-        self._held = ExitStack()
+        self._open_lock = ExitStack()
         try:
             descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-            self._held.callback(os.close, descriptor)
+            self._open_lock.callback(os.close, descriptor)
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             self.close()
@@ -38,25 +40,24 @@ class RecordFile:
             raise BadUsage(f"{lock} cannot be created: {error.strerror}") from None
 
     def load(self) -> Saved | None:
-        """What was saved last; None if nothing ever was.  Raises StoreUnavailable and
-        RecordUnreadable."""
+        """Return the last saved record, or None.  Raises StoreUnavailable and RecordUnreadable."""
         try:
-            return self._text.read(self._path.read_bytes())
+            return self._codec.read(self._path.read_bytes())
         except FileNotFoundError:
             return None
         except OSError as error:
             raise StoreUnavailable(f"{self._path} cannot be read: {error.strerror}") from error
 
     def save(self, record: Saved, /) -> None:
-        """Replace the file; durable when it returns.  Raises StoreUnavailable."""
-        text = self._text.write(record)
-        new = self._path.with_name(f"{self._path.name}.new")
+        """Replace the file atomically, and return once it is durable.  Raises StoreUnavailable."""
+        text = self._codec.write(record)
+        temporary = self._path.with_name(f"{self._path.name}.new")
         try:
-            with open(new, "w") as file:
+            with open(temporary, "w") as file:
                 file.write(text)
                 file.flush()
                 os.fsync(file.fileno())
-            new.replace(self._path)
+            temporary.replace(self._path)
             folder = os.open(self._path.parent, os.O_RDONLY)
             try:
                 os.fsync(folder)
@@ -67,4 +68,4 @@ class RecordFile:
 
     def close(self) -> None:
         """Release the lock on the file.  Further calls do nothing."""
-        self._held.close()
+        self._open_lock.close()

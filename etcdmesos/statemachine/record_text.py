@@ -26,9 +26,9 @@ class RecordText:
         commands: Iterable[type[Command]] = (),
         place: object = "the record",
     ) -> None:
-        """`commands` are the classes that may be in progress.  `place` names the record in errors.
+        """Create a codec for `model`.  Raises TypeError if a saved field has an unsupported type.
 
-        Raises TypeError if a saved field has an unsupported type.
+        `commands` are the classes that may be in progress.  `place` names the record in errors.
         """
         self._commands = {kind.__name__: kind for kind in commands}
         self._types = saved_types(model, self._commands.values())
@@ -36,7 +36,7 @@ class RecordText:
         self._converter = new_converter()
 
     def read(self, text: str | bytes) -> Saved:
-        """Raises RecordUnreadable."""
+        """Parse a record from `text`.  Raises RecordUnreadable."""
         try:
             data = json.loads(text)
             return Saved(
@@ -57,39 +57,44 @@ class RecordText:
         """Serialize `record` for the next process.  Raises StoreUnavailable."""
         try:
             fields = {k: self._dump(k, value, self._types[k]) for k, value in record.fields.items()}
-            under_way = list(self._dump_commands(record.under_way))
+            commands = list(self._dump_commands(record.under_way))
         except (ValueError, KeyError) as error:
             raise StoreUnavailable(f"{self._place} would not load correctly: {error}") from error
-        data = {"state": record.state, "fields": fields, "under_way": under_way}
+        data = {"state": record.state, "fields": fields, "under_way": commands}
         return json.dumps(data, indent=1)
 
     def _load(self, name: str, data: Any, kind: Any) -> Any:
+        """Convert JSON data to the type `kind`.  Raises ValueError, which mentions `name`."""
         try:
             return self._converter.structure(data, kind)
         except Exception as error:  # cattrs passes on whatever a constructor raises
             raise ValueError(f"{name}: {error}") from error
 
     def _dump(self, name: str, value: Any, kind: Any) -> Any:
-        """Raises ValueError unless the next process would load an equal value."""
+        """Convert `value` to JSON data.  Raises ValueError unless it loads as an equal value."""
         try:
             data = json.loads(json.dumps(self._converter.unstructure(value, kind)))
         except Exception as error:
             raise ValueError(f"{name} does not have its declared type: {error}") from error
-        found = self._load(name, data, kind)
-        if found != value and repr(found) != repr(value):  # NaN differs from itself
-            raise ValueError(f"{name} would be {found!r} instead of {value!r}")
+        reloaded = self._load(name, data, kind)
+        if reloaded != value and repr(reloaded) != repr(value):  # NaN differs from itself
+            raise ValueError(f"{name} would be {reloaded!r} instead of {value!r}")
         return data
 
-    def _load_commands(self, under_way: Iterable[tuple[str, Any]]) -> Iterator[Command]:
-        """The commands that can be parsed.  The controller requests the others again anyway."""
-        for name, fields in under_way:
+    def _load_commands(self, stored_commands: Iterable[tuple[str, Any]]) -> Iterator[Command]:
+        """Yield the commands that can be parsed.  The controller requests the others again."""
+        for name, fields in stored_commands:
             try:
                 yield self._load(name, fields, self._commands[name])
             except (KeyError, ValueError):
                 continue
 
     def _dump_commands(self, commands: Iterable[Command]) -> Iterator[tuple[str, Any]]:
-        """Skip a command that cannot be stored, unless the next process needs its key."""
+        """Yield the class name and the JSON data of each command.
+
+        A command that cannot be stored is skipped.  If it has an `order_key`, this raises
+        ValueError instead, because the next process must know that the key is in use.
+        """
         for command in commands:
             name, ordered = type(command).__name__, command.order_key is not None
             if ordered and name not in self._commands:

@@ -30,12 +30,13 @@ OTHERS = {
     "typing": ("Any",),
     "uuid": ("UUID",),
 }
-"""Classes by package.  They are not imported, because a pure core must not depend on them."""
+"""The other supported classes, by package.  They are not imported, because a pure core must not
+depend on them."""
 ADVICE = "use strings, numbers, enums, tuple[…], list[…], set[…], dict[…], or attrs classes"
 
 
 def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) -> dict[str, Any]:
-    """The types of the fields in `on_record`.  Raises TypeError for an unsupported type.
+    """Return the types of the fields in `on_record`.  Raises TypeError for an unsupported type.
 
     Commands with an `order_key` are checked too, because the next process must know of them.
     """
@@ -43,67 +44,74 @@ def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) ->
     ordered = [kind for kind in commands if getattr(kind, "order_key", None) is not None]
     for owner, fields in ((model, saved), *((kind, field_types(kind)) for kind in ordered)):
         for name, kind in fields.items():
-            for unsupported in _unsupported(kind):
-                said = f"{owner.__name__}.{name} cannot be saved: unsupported type"
-                raise TypeError(f"{said} {formatannotation(unsupported)}; {ADVICE}")
+            for unsupported in _unsupported_types(kind):
+                message = f"{owner.__name__}.{name} cannot be saved: unsupported type"
+                raise TypeError(f"{message} {formatannotation(unsupported)}; {ADVICE}")
     return saved
 
 
 def field_types(kind: Any, only: Iterable[str] | None = None) -> dict[str, Any]:
-    """The types of a class's fields.  Raises TypeError."""
+    """Return the types of a class's fields, or of those in `only`.  Raises TypeError."""
     names = [name for name in _field_names(kind) or () if only is None or name in only]
     try:
         if attrs.has(kind):
             return {name: _attribute_type(kind, name) for name in names}
         hints = typing.get_type_hints(kind)
     except NameError as error:
-        said = f"the types of {kind.__name__} cannot be resolved: {error}"
-        raise TypeError(f"{said}; import it outside of `if TYPE_CHECKING`") from error
+        message = f"the types of {kind.__name__} cannot be resolved: {error}"
+        raise TypeError(f"{message}; import it outside of `if TYPE_CHECKING`") from error
     return {name: hints.get(name, Any) for name in names}
 
 
 def _attribute_type(kind: type, name: str) -> Any:
-    """Resolve a field's annotation where the field is declared."""
+    """Resolve an attrs field's annotation in the scope of the class that declares it."""
     owner, field = next(
-        (base, one)
+        (base, attribute)
         for base in kind.__mro__
-        for one in vars(base).get("__attrs_attrs__", ())
-        if one.name == name and not one.inherited
+        for attribute in vars(base).get("__attrs_attrs__", ())
+        if attribute.name == name and not attribute.inherited
     )
-    nested = {key: value for key, value in vars(owner).items() if isinstance(value, type)}
-    return resolved(field.type or Any, getattr(getmodule(owner), "__dict__", {}), nested)
+    nested_classes = {key: value for key, value in vars(owner).items() if isinstance(value, type)}
+    return resolved(field.type or Any, getattr(getmodule(owner), "__dict__", {}), nested_classes)
 
 
 def _field_names(kind: Any) -> Iterable[str] | None:
-    """The fields of an attrs class, a dataclass or a named tuple.  None for other types."""
+    """Return the field names of an attrs class, a dataclass or a named tuple, or else None."""
     if attrs.has(kind):
         return attrs.fields_dict(kind)
     if dataclasses.is_dataclass(kind):
-        return [one.name for one in dataclasses.fields(kind)]
+        return [field.name for field in dataclasses.fields(kind)]
     return getattr(kind, "_fields", None)
 
 
-def _unsupported(kind: Any, within: tuple[Any, ...] = ()) -> Iterator[Any]:
-    """The types in `kind` that cannot be stored.  `within` are the enclosing types."""
-    parts = () if kind in within else _parts(unaliased(kind))
+def _unsupported_types(kind: Any, enclosing: tuple[Any, ...] = ()) -> Iterator[Any]:
+    """Yield the types within `kind` that cannot be stored.
+
+    `enclosing` are the types that contain `kind`.  They stop the search in a recursive type.
+    """
+    parts = () if kind in enclosing else _component_types(unaliased(kind))
     if parts is None:
         yield kind
     for part in parts or ():
-        yield from _unsupported(part, (*within, kind))
+        yield from _unsupported_types(part, (*enclosing, kind))
 
 
-def _parts(kind: Any) -> Iterable[Any] | None:
-    """The types that `kind` consists of, or None if it is not supported."""
+def _component_types(kind: Any) -> Iterable[Any] | None:
+    """Return the types that `kind` consists of, or None if `kind` itself is not supported."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if len(alternatives(kind)) > 1:
         # JSON does not say which alternative a value has, unless all of them are scalars.
         optional = len(arguments) == 2 and types.NoneType in arguments
-        return arguments if optional or all(one in SCALARS for one in arguments) else None
+        return arguments if optional or all(argument in SCALARS for argument in arguments) else None
     if origin is typing.Literal:
-        return () if all(type(one) in SCALARS for one in arguments) else None
+        return () if all(type(argument) in SCALARS for argument in arguments) else None
     if origin is not None:
         supported = origin in CONTAINERS or is_mapping(kind)
-        return [one for one in arguments if one is not ...] if supported and arguments else None
+        return (
+            [argument for argument in arguments if argument is not ...]
+            if supported and arguments
+            else None
+        )
     if isinstance(kind, typing.NewType):
         return (kind.__supertype__,)
     if not isinstance(kind, type):
@@ -111,13 +119,13 @@ def _parts(kind: Any) -> Iterable[Any] | None:
     if _field_names(kind) is not None:
         return field_types(kind).values()
     if issubclass(kind, enum.Enum):
-        return () if all(type(one.value) in SCALARS for one in kind) else None
+        return () if all(type(member.value) in SCALARS for member in kind) else None
     known = kind.__name__ in OTHERS.get(kind.__module__.partition(".")[0], ())
     return () if known or kind in SCALARS else None
 
 
 def is_mapping(kind: Any) -> bool:
-    """Whether `kind` is a mapping with a key type and a value type.  It is loaded as a dict."""
+    """Return whether `kind` is a mapping with a key type and a value type.  It loads as a dict."""
     origin = typing.get_origin(kind)
-    two = len(typing.get_args(kind)) == 2
-    return two and isinstance(origin, type) and issubclass(origin, Mapping)
+    has_two_arguments = len(typing.get_args(kind)) == 2
+    return has_two_arguments and isinstance(origin, type) and issubclass(origin, Mapping)

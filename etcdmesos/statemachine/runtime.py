@@ -1,7 +1,7 @@
 """Drives a core on one thread: takes events from a queue, saves its record, runs its commands.
 
-Adapters post events from their threads and carry commands out on theirs; everything that decides
-happens in the core, on this thread, in the order in which events came.  The rules are in `loop.py`.
+Adapters post events and execute commands on their own threads.  The core makes all decisions on
+this thread, in the order in which the events arrived.  The rules are in `loop.py`.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ log = logging.getLogger(__name__)
 LONGEST_WAIT = 3600.0
 """The longest single wait in seconds, because system timers do not accept infinity."""
 
-_BEGINNING = time.time() - time.monotonic()  # noqa: TID251 - of a clock that others read, too
+_UNIX_OFFSET = time.time() - time.monotonic()  # noqa: TID251 - other processes read our timestamps
 
 
 def unix_time() -> float:
-    """Seconds since 1970, on a clock that never goes backwards while the process runs."""
-    return _BEGINNING + time.monotonic()
+    """Return the seconds since 1970, on a clock that never goes backwards in this process."""
+    return _UNIX_OFFSET + time.monotonic()
 
 
 class BaseRuntime(Generic[M, R]):
@@ -65,8 +65,11 @@ class BaseRuntime(Generic[M, R]):
         clock: Clock = unix_time,
         on_step: StepWatcher[M, R] | None = None,
     ) -> None:
-        """`on_step` is called after each step's commands are sent, with the event, the previous
-        model and the step.  It must not block."""
+        """Create a runtime that starts from `model` and saves its record in `store`.
+
+        `on_step` is called after each step's commands are sent, with the event, the previous model
+        and the step.  It must not block.
+        """
         for name, function in (
             ("on_step", on_step),
             ("the store's save", getattr(store, "save", None)),
@@ -74,22 +77,22 @@ class BaseRuntime(Generic[M, R]):
             if iscoroutinefunction(function):
                 raise TypeError(f"{name} is never awaited: define it with `def`, not `async def`")
         self.exit_reason = ""
-        self._loop: Loop[M, R] = Loop(step, model, self._show, _log_error)
+        self._loop: Loop[M, R] = Loop(step, model, self._after_step, _log_error)
         self._store = store
         self._clock = clock
         self._on_step = on_step
         self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
         self._ports = Ports()
         self._ports_closed = False
-        self._status: int | None = None
-        self._taken_at: float | None = None
+        self._exit_status: int | None = None
+        self._event_started_at: float | None = None
         self._warned: set[str] = set()
-        self._not_saved = ""
-        """Why the last save failed; "" if it did not."""
+        self._logged_save_error = ""
+        """Why the last save failed, or "" if it succeeded."""
 
     @property
     def model(self) -> M:
-        """The model after the last step.  It is saved unless its `save_at` is set.
+        """Return the model after the last step.  It is saved unless its `save_at` is set.
 
         Any thread may read it.
         """
@@ -97,9 +100,9 @@ class BaseRuntime(Generic[M, R]):
 
     @property
     def busy_seconds(self) -> float:
-        """Time spent on the current event, or 0 between events.  Any thread may read it."""
-        taken_at = self._taken_at
-        return 0.0 if taken_at is None else self._clock() - taken_at
+        """Return the time spent on the current event, or 0 if idle.  Any thread may read it."""
+        started_at = self._event_started_at
+        return 0.0 if started_at is None else self._clock() - started_at
 
     def post(self, event: Event) -> None:
         """Queue `event`.  Callable from any thread; never blocks."""
@@ -113,10 +116,12 @@ class BaseRuntime(Generic[M, R]):
         self._put(None)
 
     def _put(self, event: Event | None) -> None:
+        """Queue an event, or None to make `run` return."""
         self._events.put(event)
 
-    def _begin(self, event: Event) -> Turn[R]:
-        self._taken_at = now = self._clock()
+    def _start_turn(self, event: Event) -> Turn[R]:
+        """Start to process `event`.  The result yields the I/O that the step needs."""
+        self._event_started_at = now = self._clock()
         return self._loop.take(event, now)
 
     def _close(self) -> None:
@@ -124,51 +129,59 @@ class BaseRuntime(Generic[M, R]):
         self._ports.close()
         self._store.close()
 
-    def _do(self, asked: Request[R]) -> R | StoreError | None:
-        if isinstance(asked, Save):
-            return _answer(lambda: self._store.save(asked.record))
-        if isinstance(asked, Read):
-            return _answer(self._store.load)
-        if isinstance(asked, LoadRecord):
-            self.post(self._loop.loaded(_answer(self._store.load)))
-        elif isinstance(asked, DeleteRecord | PutRecordAside):
-            self._erase(asked)
-        elif isinstance(asked, Exit):
-            self._status, self.exit_reason = asked.status, asked.reason
-        elif (failure := self._ports.submit(asked)) is not None:
-            self._warn(f"no attached port handles {type(asked).__name__}")
+    def _execute(self, request: Request[R]) -> R | StoreError | None:
+        """Execute a request of the loop.  Return the store's response to a Save or a Read."""
+        if isinstance(request, Save):
+            return _result_or_error(lambda: self._store.save(request.record))
+        if isinstance(request, Read):
+            return _result_or_error(self._store.load)
+        if isinstance(request, LoadRecord):
+            self.post(self._loop.loaded(_result_or_error(self._store.load)))
+        elif isinstance(request, DeleteRecord | PutRecordAside):
+            self._erase(request)
+        elif isinstance(request, Exit):
+            self._exit_status, self.exit_reason = request.status, request.reason
+        elif (failure := self._ports.submit(request)) is not None:
+            self._warn_once(f"no attached port handles {type(request).__name__}")
             self.post(failure)
         return None
 
     def _log_save(self, error: str) -> None:
-        """Log only changes.  Saves are retried every second, and the log may be on a full disk."""
-        if error == self._not_saved:
+        """Log a save error, or the recovery from one, only when it changes.
+
+        Saves are retried every second, and the log may be on a full disk.
+        """
+        if error == self._logged_save_error:
             return
         if error:
             log.error("the record was not saved: %s", error)
         else:
             log.info("the record can be saved again")
-        self._not_saved = error
+        self._logged_save_error = error
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
-        """Post the outcome as an event, because the core may have to read the record first."""
+        """Delete or rename the stored record.
+
+        The outcome is reported as an event, because the core may have to read the record first.
+        """
         store = self._store
         if not isinstance(store, ErasableStore):
             self.post(CommandFailed(command=command, reason="this store cannot remove records"))
             return
         erase = store.delete if isinstance(command, DeleteRecord) else store.put_aside
-        self._loop.erased(command, _answer(erase))
+        self._loop.erased(command, _result_or_error(erase))
 
-    def _warn(self, mistake: str) -> None:
+    def _warn_once(self, mistake: str) -> None:
         """Log a bug in the controller only once, because it may recur many times a second."""
         if mistake not in self._warned:
             self._warned.add(mistake)
             log.warning("the controller has a bug: %s", mistake)
 
-    def _show(self, event: Event, before: M, step: Step[M, R]) -> None:
+    def _after_step(self, event: Event, before: M, step: Step[M, R]) -> None:
+        """Log save errors and busy loops, and call the program's `on_step`."""
         self._log_save(self._loop.store.last_error)
-        if mistake := endless(event, before, step, self._taken_at or 0.0):
-            self._warn(mistake)
+        if mistake := endless(event, before, step, self._event_started_at or 0.0):
+            self._warn_once(mistake)
         if self._on_step is None:
             return
         try:
@@ -178,7 +191,7 @@ class BaseRuntime(Generic[M, R]):
 
 
 class Runtime(BaseRuntime[M, R]):
-    """Drives one core on the calling thread, until it asks for Exit."""
+    """Drives one core on the calling thread, until it sends Exit."""
 
     def attach(self, port: CommandPort[Command]) -> None:
         """Route commands to `port`.  Raises ValueError if another port handles one of them."""
@@ -187,53 +200,58 @@ class Runtime(BaseRuntime[M, R]):
         self._ports.attach(port)
 
     def run(self, first: Event | None = None) -> int:
-        """Run until the core asks for Exit, or `stop` is called; returns the status.  Ports are
-        closed on the way out."""
+        """Run until the core sends Exit or `stop` is called, and return the exit status.
+
+        The ports and the store are closed before this returns.
+        """
         self.post(first or TimerFired())
         try:
-            while self._status is None:
-                if (event := self._next()) is None:
+            while self._exit_status is None:
+                if (event := self._next_event()) is None:
                     return 0
-                self._take(event)
-            return self._status
+                self._process_event(event)
+            return self._exit_status
         finally:
             self._close()
 
     def close(self) -> None:
-        """Close the ports and the store of a runtime that will not run.  After `run`, which closes
-        them itself, this does nothing."""
+        """Close the ports and the store of a runtime that will not run.
+
+        After `run`, which closes them itself, this does nothing.
+        """
         if not self._ports_closed:
             self._close()
 
-    def _next(self) -> Event | None:
-        """The next event, TimerFired if the timer expires first, or None to stop."""
+    def _next_event(self) -> Event | None:
+        """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
         if self._loop.urgent:
             return self._loop.urgent.popleft()
         wake_at = self._loop.wake_at
         if wake_at is None:
             return self._events.get()
         while True:
-            left = max(0.0, wake_at - self._clock())
+            remaining = max(0.0, wake_at - self._clock())
             try:
-                return self._events.get(timeout=min(left, LONGEST_WAIT))
+                return self._events.get(timeout=min(remaining, LONGEST_WAIT))
             except queue.Empty:
-                if left <= LONGEST_WAIT:
+                if remaining <= LONGEST_WAIT:
                     return TimerFired()
 
-    def _take(self, event: Event) -> None:
-        turn = self._begin(event)
+    def _process_event(self, event: Event) -> None:
+        """Run one step, and execute each request that it yields."""
+        turn = self._start_turn(event)
         try:
-            asked = next(turn)
+            request = next(turn)
             while True:
-                asked = turn.send(self._do(asked))
+                request = turn.send(self._execute(request))
         except StopIteration:
-            self._taken_at = None
+            self._event_started_at = None
 
 
-def _answer(ask: Callable[[], A]) -> A | StoreError:
+def _result_or_error(call_store: Callable[[], A]) -> A | StoreError:
     """Call the store, and return its error instead of raising it."""
     try:
-        return ask()
+        return call_store()
     except StoreError as error:
         return error
 

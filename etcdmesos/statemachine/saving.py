@@ -15,13 +15,13 @@ R = TypeVar("R")
 
 @frozen
 class Save(Generic[R]):
-    """Asks the driver to make `record` durable.  The answer is None, or the error."""
+    """Asks the loop's driver to save `record` durably.  The response is None, or the error."""
 
     record: R
 
 
 class Read:
-    """Asks the driver for the stored record.  The answer is the record, None, or the error."""
+    """Asks the loop's driver to read the store.  The response is the record, None or an error."""
 
 
 class StoreView(Generic[R]):
@@ -34,35 +34,42 @@ class StoreView(Generic[R]):
         self._uncertain: tuple[R, ...] = ()
         """The records of later saves whose response was lost."""
         self._must_read = False
+        """Whether the store must be read before the next save, because a response was lost."""
         self._erased = False
+        """Whether the core has deleted or renamed the record."""
         self.last_error = ""
         """Why the last save failed, or "" if it succeeded."""
 
     def lacks(self, record: object) -> bool:
-        """Whether `record` may be missing, other than because the core has removed it."""
+        """Return whether the store may not hold `record`.  False if the core has erased it."""
         return not self._erased and (record not in self.known or bool(self._uncertain))
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
-        """Note that the store holds `record`."""
+        """Remember that the store holds `record`."""
         self.known, self._uncertain = (record,), ()
         self._must_read, self._erased = False, erased
 
     def save(self, record: R) -> Generator[Save[R] | Read, Any, StoreError | None]:
         """Save `record`, and return the error if that fails."""
-        error = yield from self._attempt(record)
+        error = yield from self._try_save(record)
         if isinstance(error, SaveConflict) and self._uncertain and not self._must_read:
             self._must_read = True  # an uncertain save may have arrived since the last read
-            error = yield from self._attempt(record)
+            error = yield from self._try_save(record)
         self.last_error = str(error or "")
         return error
 
-    def _attempt(self, record: R) -> Generator[Save[R] | Read, Any, StoreError | None]:
+    def _try_save(self, record: R) -> Generator[Save[R] | Read, Any, StoreError | None]:
+        """Try to save `record` once, and return the error if that fails.
+
+        After a lost response, first read the store to check that no other process has written to
+        it.
+        """
         if self._must_read:
             stored = yield Read()
             if isinstance(stored, StoreError):
                 return stored
             # The read has renewed the store's version, so the store cannot detect a conflict.
-            if _content(stored) not in map(_content, (*self.known, *self._uncertain)):
+            if _comparable(stored) not in map(_comparable, (*self.known, *self._uncertain)):
                 return SaveConflict("another process has changed the record: restart this one")
             self._must_read = False
         error: StoreError | None = yield Save(record)
@@ -71,11 +78,11 @@ class StoreView(Generic[R]):
         elif isinstance(error, SaveUnknown):
             self._uncertain = (*(other for other in self._uncertain if other != record), record)
             # Without a known record, a read could not tell the old record from another process's.
-            # It then waits for a conflict, which proves that the old record is gone.
+            # The read then waits until a save conflicts, which proves that the old record is gone.
             self._must_read = bool(self.known)
         return error
 
 
-def _content(record: object) -> object:
-    """The part of a record that every store returns.  RecordText may omit commands."""
+def _comparable(record: object) -> object:
+    """Return the part of a record that every store preserves.  RecordText may omit commands."""
     return evolve(record, under_way=()) if isinstance(record, Saved) else record

@@ -1,7 +1,8 @@
 """The contract between a pure core and the runtime that drives it.
 
-A core is one function, `step(model, event, now) -> Step`.  The scheduler and the executor each have
-one, and share the types below.  This module makes no decisions.
+A core is the part of a controller that makes decisions.  It is one function without I/O,
+`step(model, event, now) -> Step`.  The scheduler and the executor each have one, and share the
+types below.  This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -53,12 +54,15 @@ class Command:
     crash.  Other commands with its `order_key` wait that long."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Raises TypeError for a declaration that would leave a command in progress forever."""
+        """Raise TypeError if `ends` is set on the command instead of on its event.
+
+        That mistake would leave the command in progress forever.
+        """
         super().__init_subclass__(**options)
         event = cls.__dict__.get("ends")
         if isinstance(event, type) and issubclass(event, Event):
-            said = f"write `ends = {cls.__name__}` in {event.__name__}"
-            raise TypeError(f"{said}, not the other way round: an event ends a command")
+            advice = f"write `ends = {cls.__name__}` in {event.__name__}"
+            raise TypeError(f"{advice}, not the other way round: an event ends a command")
 
 
 class Paced(Command):
@@ -79,12 +83,12 @@ class Step(Generic[M, R]):
     """When to deliver TimerFired, unless another event arrives first.  None sets no timer."""
 
 
-# Asked of the runtime itself
+# Commands that the runtime executes itself
 
 
 @frozen(kw_only=True)
 class LoadRecord(Command):
-    """Read the record.  Ends in RecordLoaded or RecordUnavailable."""
+    """Read the record.  Completes with RecordLoaded or RecordUnavailable."""
 
 
 @frozen(kw_only=True)
@@ -108,7 +112,7 @@ class Exit(Command):
     reason: str = ""
 
 
-# Said by the clock
+# Events from the clock
 
 
 @frozen(kw_only=True)
@@ -116,12 +120,12 @@ class TimerFired(Event):
     """The time in `wake_at` was reached, or the runtime has just started."""
 
 
-# Said by the record store
+# Events from the record store
 
 
 @frozen(kw_only=True)
 class RecordLoaded(Event, Generic[R]):
-    """The record as stored; None when nothing was ever stored."""
+    """The store was read.  `record` is None if nothing was ever stored."""
 
     ends = LoadRecord
     record: R | None
@@ -134,6 +138,7 @@ class RecordUnavailable(Event):
     ends = LoadRecord
     reason: str
     unreadable: bool
+    """The store responded, but its data is not a valid record."""
     too_new: bool = False
     """A newer version wrote the record, so this version cannot read it."""
     forbidden: bool = False
@@ -142,7 +147,7 @@ class RecordUnavailable(Event):
 
 @frozen(kw_only=True)
 class RecordPutAside(Event):
-    """The answer to PutRecordAside: what was stored is now kept under this name."""
+    """PutRecordAside has succeeded, and the former record is now stored under `name`."""
 
     ends = PutRecordAside
     name: str

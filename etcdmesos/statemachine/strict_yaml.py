@@ -1,4 +1,4 @@
-"""YAML as charts are written in it: only plain data, and no key twice."""
+"""Loads the YAML of charts strictly: only plain data is allowed, and no key may occur twice."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Lines = Mapping[str, int]
 
 
 class Located(dict[str, Any]):
-    """A mapping that knows in which line it begins, and in which its keys are."""
+    """A mapping that knows its first line in the file, and the line of each key."""
 
     def __init__(
         self, data: Mapping[str, Any] = MappingProxyType({}), *, line: int = 0, lines: Lines
@@ -24,10 +24,10 @@ class Located(dict[str, Any]):
 
 
 def load(text: str, origin: str) -> Any:
-    """The data written in `text`; `origin` names it in errors.  Raises BadChart.
+    """Parse `text` as YAML or JSON.  `origin` names it in errors.  Raises BadChart.
 
-    The executables carry charts as JSON, which is YAML too: importing a parser of YAML in Python,
-    and running it, was a fifth of the executor's start.
+    The executables contain their charts as JSON, which is valid YAML too.  Importing and running a
+    YAML parser written in Python would take a fifth of the executor's start time.
     """
     if text.startswith("{"):
         return _load_json(text, origin)
@@ -35,26 +35,29 @@ def load(text: str, origin: str) -> Any:
 
 
 def _load_json(text: str, origin: str) -> Any:
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Parse JSON, and reject duplicate keys.  Raises BadChart."""
+
+    def reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         for key, _ in pairs:
             if [name for name, _ in pairs].count(key) > 1:
                 raise BadChart(f"{origin}: '{key}' twice")
         return dict(pairs)
 
     try:
-        return json.loads(text, object_pairs_hook=unique)
+        return json.loads(text, object_pairs_hook=reject_duplicates)
     except ValueError as error:
         raise BadChart(f"{origin}: not JSON: {error}") from error
 
 
 def _load_yaml(text: str, origin: str) -> Any:
+    """Parse YAML into `Located` mappings, and reject duplicate keys.  Raises BadChart."""
     import yaml
 
-    # The same loader in C, where PyYAML was built with it, is seven times quicker.
+    # The C version of the loader is seven times faster, but PyYAML may be built without it.
     safe_loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
     class Loader(safe_loader):  # type: ignore[misc]
-        """A SafeLoader takes the last of two equal keys without a word; here it is a mistake."""
+        """Rejects duplicate keys.  A plain SafeLoader silently keeps the last one."""
 
         def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> Any:
             seen: set[str] = set()
@@ -71,11 +74,15 @@ def _load_yaml(text: str, origin: str) -> Any:
             yield (data := Located(line=node.start_mark.line + 1, lines=lines))
             data.update(self.construct_mapping(node))
 
-    # As in YAML 1.2: yes, no, on and off are words, and good names for states.
+    # As in YAML 1.2, read yes, no, on and off as strings, because they are good names for states.
     resolvers = Loader.yaml_implicit_resolvers
     Loader.yaml_implicit_resolvers = resolvers | {
-        first: [one for one in resolvers[first] if one[0] != "tag:yaml.org,2002:bool"]
-        for first in "yYnNoO"
+        first_letter: [
+            resolver
+            for resolver in resolvers[first_letter]
+            if resolver[0] != "tag:yaml.org,2002:bool"
+        ]
+        for first_letter in "yYnNoO"
     }
     Loader.add_constructor("tag:yaml.org,2002:map", Loader.construct_located)
     try:
@@ -83,7 +90,7 @@ def _load_yaml(text: str, origin: str) -> Any:
     except yaml.MarkedYAMLError as error:
         if error.problem_mark is not None:
             origin = f"{origin}:{error.problem_mark.line + 1}"
-        said = ", ".join(text for text in (error.context, error.problem) if text)
-        raise BadChart(f"{origin}: not YAML: {said}") from error
+        message = ", ".join(text for text in (error.context, error.problem) if text)
+        raise BadChart(f"{origin}: not YAML: {message}") from error
     except yaml.YAMLError as error:
         raise BadChart(f"{origin}: not YAML: {' '.join(str(error).split())}") from error

@@ -35,11 +35,12 @@ from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 __all__ = ["Broken", "World", "faulty_world"]
 
 WHICH = st.integers(0, 99)
-"""Picks one of several, modulo their number."""
+"""A strategy for an index into a list.  The rules take it modulo the list's length."""
 FEWEST_STEPS = 6
-"""Before faults stop.  Otherwise, most runs would finish the controller's job undisturbed."""
+"""The fewest steps before faults may stop.  Otherwise, most runs would finish the controller's job
+undisturbed."""
 SHORT_RUN_STEPS = 150
-"""The steps of all short runs in one example."""
+"""The total number of steps for all short runs of one example."""
 
 
 def faulty_world(
@@ -99,7 +100,7 @@ class _ReportingTestCase:
 
 
 class World(VirtualProcess, RuleBasedStateMachine):
-    """The rules are faults, outcomes of commands, and the passing of time."""
+    """A controller under test by hypothesis.  Its rules are faults, outcomes and passing time."""
 
     TestCase: Any = _ReportingTestCase()
     coverage: ClassVar[Coverage]
@@ -113,9 +114,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
         super().__init_subclass__()
         cls._passed_short_runs = deque(maxlen=100)
         for name, member in getmembers_static(cls):
-            ours = vars(World).get(name)
+            built_in = vars(World).get(name)
             sets_up = name == "__init__" or hasattr(member, "hypothesis_stateful_initialize_rule")
-            if member is not ours and (sets_up or hasattr(ours, "hypothesis_stateful_rule")):
+            if member is not built_in and (
+                sets_up or hasattr(built_in, "hypothesis_stateful_rule")
+            ):
                 cls._can_start_over = False
 
     def __init__(self) -> None:
@@ -141,9 +144,10 @@ class World(VirtualProcess, RuleBasedStateMachine):
             note(self._transcript)
 
     def take(self, event: Event) -> None:
-        """Also let a command fail whenever the controller would mistake that for another outcome.
+        """Process `event`, then fail each command whose failure the controller would misread.
 
-        Chance seldom picks the right command, state and kind of failure together.
+        The controller would take such a failure for the outcome of another command.  Random choice
+        seldom picks the right command, state and kind of failure together.
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
@@ -153,6 +157,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
                     self._inject(command, fault)
 
     def _next_save_fault(self) -> CallFault | None:
+        """Return the fault that a rule has scheduled for this save, or a random one, or None."""
         if self.save_fails:
             self.save_fails = False
             return self._save_failure
@@ -169,6 +174,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
             self.take(event)
 
     def _would_mistake(self, outcome: Event, command: Command, requested_in: str) -> bool:
+        """Return whether the controller would take `outcome` for that of another command."""
         try:
             check_outcome(
                 self.controller, self.loop.model, outcome, self.now, command, requested_in
@@ -199,22 +205,22 @@ class World(VirtualProcess, RuleBasedStateMachine):
 
     @rule(seconds=st.integers(1, 600))
     def time_passes(self, seconds: int) -> None:
-        """Timers fire when they are due."""
-        until = self.now + seconds
-        while self.loop.wake_at is not None and self.loop.wake_at <= until:
+        """Advance the clock by `seconds`, and fire each timer when it is due."""
+        end_time = self.now + seconds
+        while self.loop.wake_at is not None and self.loop.wake_at <= end_time:
             self.wake(self.loop.wake_at)
-        self._advance(until)
+        self._advance(end_time)
 
     @precondition(lambda self: self.under_way)
     @rule(which=WHICH, how=st.sampled_from(("done", "failed", "lost")))
     def a_command_ends(self, which: int, how: str) -> None:
-        """Any command in progress, regardless of when it was sent."""
+        """Complete any one command in progress, regardless of when it was sent."""
         self.end(self.under_way[which % len(self.under_way)], how)
 
     @precondition(lambda self: len(self.under_way) > 1)
     @rule()
     def commands_complete_newest_first(self) -> None:
-        """Each command in progress overtakes all earlier ones."""
+        """Complete the commands in progress in reverse order, so each overtakes earlier ones."""
         for command in self.under_way[::-1]:
             if command in self.under_way:
                 self.end(command, "done")
@@ -222,47 +228,57 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @precondition(lambda self: any(map(self._can_respond_late, self.under_way)))
     @rule(which=WHICH)
     def a_response_is_delayed(self, which: int) -> None:
-        """A command takes effect now, and the controller learns of it later or never."""
+        """Let a command take effect now.  The controller learns of it later, or never."""
         commands = list(filter(self._can_respond_late, self.under_way))
         self._take_effect(commands[which % len(commands)])
 
     @precondition(lambda self: self._delayed)
     @rule(which=WHICH)
     def a_lost_command_takes_effect(self, which: int) -> None:
-        """It has timed out, or the process that sent it has crashed."""
+        """Let a command take effect after it has timed out, or after its process has crashed."""
         self._take_effect_late(which % len(self._delayed))
 
     @precondition(lambda self: self._possible_happenings())
     @rule(which=WHICH)
     def the_environment_acts(self, which: int) -> None:
-        """One of its methods that are marked with `happens` is called."""
+        """Call one of the environment's methods that are marked with `happens`."""
         names = self._possible_happenings()
         self._happen(names[which % len(names)])
 
     @precondition(lambda self: self.under_way and self._possible_happenings())
     @rule(which=WHICH)
     def the_environment_overtakes_commands(self, which: int) -> None:
-        """It acts while commands are in progress, and the controller's reaction completes first."""
+        """Let the environment act, and complete the controller's reaction before older commands."""
         self._overtake(lambda: self.the_environment_acts(which))
 
     @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
     def work_goes_on(self, seed: int, steps: int) -> None:
-        """Steps without a fault, in random order.  The other rules seldom get far in a long job."""
+        """Take random steps without a fault.  The other rules seldom get far in a long job."""
         self._random_walk(Random(seed), steps, [])  # noqa: S311 - not a secret
 
     def _random_walk(self, random: Random, steps: int, events: list[Event]) -> None:
-        """Take random steps.  In many walks, timers and outside events seldom cut the job short."""
-        outside, timers = random.choice((0.02, 0.2, 0.5)), random.choice((0.02, 0.02, 1.0))
+        """Take up to `steps` random steps, and deliver some of `events` on the way.
+
+        Many walks give timers and outside events a low weight, so that they seldom cut the job
+        short.
+        """
+        event_weight, timer_weight = (
+            random.choice((0.02, 0.2, 0.5)),
+            random.choice((0.02, 0.02, 1.0)),
+        )
         for _ in range(steps):
             moves: dict[Callable[[], None], float] = {
                 **{partial(self._finish_command, command): 1 for command in self.under_way},
                 **{partial(self._take_effect_late, n): 0.5 for n in range(len(self._delayed))},
-                **{partial(self._happen, name): outside for name in self._possible_happenings()},
+                **{
+                    partial(self._happen, name): event_weight
+                    for name in self._possible_happenings()
+                },
             }
             if events:
-                moves[lambda: self.hear(events.pop(0))] = outside
-            if (at := self._next_timer) is not None:
-                moves[partial(self.wake, at)] = timers if self.under_way else 1
+                moves[lambda: self.hear(events.pop(0))] = event_weight
+            if (wake_at := self._next_timer) is not None:
+                moves[partial(self.wake, wake_at)] = timer_weight if self.under_way else 1
             elif not self.under_way and not self._is_settled() and random.random() < 0.5:
                 return  # an outside event could hide that the controller hangs
             if not moves:
@@ -272,6 +288,7 @@ class World(VirtualProcess, RuleBasedStateMachine):
             random.choices(list(moves), list(moves.values()))[0]()
 
     def _finish_command(self, command: Command) -> None:
+        """Complete `command`, with a random fault if this run draws faults."""
         faults = self._random_faults
         if faults and (fault := faults.for_command(self._faults_of(command))):
             self._inject(command, fault)
@@ -279,29 +296,32 @@ class World(VirtualProcess, RuleBasedStateMachine):
             self.end(command, "done")
 
     def _overtake(self, cause: Callable[[], None]) -> None:
-        """Separate rules produce this order too seldom."""
+        """Call `cause`, and complete the commands that it triggers before the older ones.
+
+        Separate rules produce this order too seldom.
+        """
         cause()
         self.commands_complete_newest_first()
 
     @rule(downtime=st.sampled_from(DOWNTIMES))
     def the_process_is_killed(self, downtime: float = 0.0) -> None:
-        """Commands in progress may or may not take effect."""
+        """Crash and restart the process.  Its commands in progress may or may not take effect."""
         self._crash(downtime)
 
     @rule(which=WHICH)
     def the_process_dies_after_a_save(self, which: int = 0) -> None:
-        """After the next save, before its commands are sent."""
+        """Make the process crash after its next save, before the step's commands are sent."""
         self.dies_after_save, self._save_crash = True, CRASHES_AFTER[which % len(CRASHES_AFTER)]
 
     @rule(which=WHICH)
     def a_save_fails(self, which: int = 0) -> None:
-        """The next save fails or times out."""
+        """Make the next save fail or time out."""
         self.save_fails, self._save_failure = True, ERRORS[which % len(ERRORS)]
 
     @precondition(lambda self: len(self._transcript) >= self._may_settle_at)
     @rule()
     def faults_stop(self) -> None:
-        """Every command succeeds, and the controller must settle."""
+        """Let every command succeed, and check that the controller settles."""
         self.dies_after_save = self.save_fails = False
         if self._can_recover():
             self.recover()
@@ -312,7 +332,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """Called when faults stop.  Override it to `hear` what the controller needs to settle."""
 
     def _can_recover(self) -> bool:
-        """A subclass may use the name `recover` for a helper or a rule of its own."""
+        """Return whether `recover` can be called now, as the hook for the end of faults.
+
+        A subclass may use that name for a helper that needs arguments, or for a rule of its own
+        whose precondition is false.
+        """
         own_rule = getattr(self.recover, "hypothesis_stateful_rule", None)
         conditions = own_rule.preconditions if own_rule else ()
         return accepts(self.recover, 0) and all(holds(self) for holds in conditions)

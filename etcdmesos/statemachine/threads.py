@@ -1,7 +1,8 @@
-"""Commands carried out on threads: each ends in one event, whatever happens.
+"""Executes commands on threads.  Each command completes with exactly one event, even on errors.
 
-`Functions` has one function for each kind of command.  Ports that need more are subclasses of
-`Port`: they say which commands they carry out, how, and what is lost when they fail half-way.
+`Functions` calls one function for each class of command.  An adapter that needs more control
+subclasses `Port`.  It declares which commands it handles, how to execute them, and which of them
+are harmless if they fail halfway.
 """
 
 from __future__ import annotations
@@ -26,96 +27,109 @@ Function = Callable[[Any], Event | Coroutine[Any, Any, Event | None] | None]
 
 
 class Worker(Protocol):
-    """Does jobs on threads of its own."""
+    """Runs jobs on its own threads."""
 
     def do(self, job: Job, /) -> None:
-        """Hand in a job.  Returns at once.  Raises WorkerClosed."""
+        """Submit a job and return immediately.  Raises WorkerClosed."""
         ...
 
     def close(self) -> None:
-        """Take no more jobs."""
+        """Stop accepting jobs."""
         ...
 
     def join(self, seconds: float, /) -> None:
-        """Wait until all jobs are done, at most `seconds`."""
+        """Wait at most `seconds` for all jobs to finish."""
         ...
 
 
 class Port:
-    """A CommandPort that carries commands out one after the other.
+    """A CommandPort that executes commands on a worker, and posts an event for each.
 
-    A subclass fills in `_carry_out`; where that depends on the moment of asking, it has a `submit`
-    of its own that calls `_begin`.
+    A subclass implements `_carry_out`.  If the work depends on the moment at which the command is
+    submitted, the subclass overrides `submit` and calls `_begin` from there.
     """
 
     carries_out: tuple[type, ...]
+    """The classes of the commands that this port executes."""
     harmless: tuple[type, ...] = ()
-    """Those that may break off half-way: they change nothing, or whoever asked clears up after
-    them.  They have failed then.  Any other may have been carried out, and that is what is said."""
+    """The commands that may safely fail halfway, because they change nothing or their sender cleans
+    up.  An error in one of them is a CommandFailed.  Any other command may have taken effect, so
+    its error is a CommandUnknown, unless the error's `certain` attribute is true."""
     expected: tuple[type[Exception], ...] = (EtcdMesosError,)
-    """What `_carry_out` raises on purpose; all else is a bug."""
+    """The errors that `_carry_out` raises on purpose.  Any other error is logged as a bug."""
     knows_secrets = False
-    """Whether the text of a bug may hold an address or a header that lets somebody in."""
+    """Whether an unexpected error's text may contain a secret, such as a signed URL or a header.
+    If so, only the error's class is logged and reported."""
     process = "scheduler"
-    """In which of our processes it runs, for people."""
+    """The name of the process that this port runs in, for messages."""
     close_seconds = 2.0
+    """How long `close` waits for the commands in progress."""
 
     def __init__(
         self, post: Post[Event], worker: Worker, others: Mapping[type, Worker] | None = None
     ) -> None:
-        """`others` do commands of these kinds, which need not wait for the rest."""
+        """Create a port whose commands run on `worker`.
+
+        `others` has separate workers for the command classes that must not wait for the rest.
+        """
         self._post = post
         self._worker = worker
-        self._others = others or {}
+        self._dedicated_workers = others or {}
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command` when it is its turn.  Returns at once."""
+        """Queue `command` on its worker, and return immediately."""
         self._begin(command, lambda: self._carry_out(command))
 
     def close(self) -> None:
-        """Begin nothing more, and wait `close_seconds` at most for what is under way."""
+        """Stop accepting commands, and wait at most `close_seconds` for those in progress."""
         self._closed = True
-        workers = (self._worker, *self._others.values())
+        workers = (self._worker, *self._dedicated_workers.values())
         for worker in workers:
             worker.close()
         self._break_off()
-        until = time.monotonic() + self.close_seconds
+        deadline = time.monotonic() + self.close_seconds
         for worker in workers:
-            worker.join(max(0.0, until - time.monotonic()))
+            worker.join(max(0.0, deadline - time.monotonic()))
 
     def _carry_out(self, command: Command, /) -> Event:
-        """Do it, and say what came of it.  Raises what is `expected`."""
+        """Execute `command`, and return the event for its result.  May raise `expected` errors."""
         raise NotImplementedError
 
     def _break_off(self) -> None:
-        """End what is under way, for `close`; without this it ends by itself."""
+        """Interrupt the commands in progress, for `close`.  By default, they run to completion."""
 
     def _patience(self, _command: Command, /) -> float:
-        """How many seconds it may wait for its turn; it fails after that."""
+        """Return how many seconds the command may wait in the worker's queue before it fails."""
         return math.inf
 
     def _begin(self, command: Command, carry_out: Callable[[], Event]) -> None:
-        late_at = time.monotonic() + self._patience(command)
+        """Queue `carry_out` on the command's worker, and post its result as an event.
+
+        The command fails without running if the port is closed or the command has waited too long.
+        """
+        start_deadline = time.monotonic() + self._patience(command)
 
         def job() -> None:
             if self._closed:
-                self._post(self._closing(command))
-            elif time.monotonic() > late_at:
+                self._post(self._closing_failure(command))
+            elif time.monotonic() > start_deadline:
                 reason = f"timed out after {self._patience(command):g} s in the queue"
                 self._post(CommandFailed(command=command, reason=reason))
             else:
-                self._post(self._outcome(command, carry_out))
+                self._post(self._execute_safely(command, carry_out))
 
         try:
-            self._others.get(type(command), self._worker).do(job)
+            self._dedicated_workers.get(type(command), self._worker).do(job)
         except WorkerClosed:
-            self._post(self._closing(command))
+            self._post(self._closing_failure(command))
 
-    def _closing(self, command: Command) -> Event:
+    def _closing_failure(self, command: Command) -> Event:
+        """Return the event for a command that was not started because the port is closing."""
         return CommandFailed(command=command, reason=f"the {self.process} is closing")
 
-    def _outcome(self, command: Command, carry_out: Callable[[], Event]) -> Event:
+    def _execute_safely(self, command: Command, carry_out: Callable[[], Event]) -> Event:
+        """Return the event from `carry_out`, or a failure event if it raises."""
         return outcome(
             command,
             carry_out,
@@ -135,38 +149,45 @@ def outcome(
     harmless: bool = False,
     knows_secrets: bool = True,
 ) -> Event:
-    """What `carry_out` says, or how `command` ended without it; raises nothing.  The arguments are
-    as in `Port`."""
+    """Call `carry_out` and return its event.  If it raises, return a failure event instead.
+
+    That event is CommandFailed if the command certainly had no effect or is harmless, and otherwise
+    CommandUnknown.  The keyword arguments mean the same as the attributes of `Port`.
+    """
     try:
-        said = carry_out()
-        if not isinstance(said, Event):
-            raise TypeError(f"{type(command).__name__} returned {said!r}, which is not an event")
-        return said
+        event = carry_out()
+        if not isinstance(event, Event):
+            raise TypeError(f"{type(command).__name__} returned {event!r}, which is not an event")
+        return event
     except expected as error:
         reason = " ".join(str(error).split()) or type(error).__name__
-        certain = harmless or getattr(error, "certain", False)
-    except (Exception, SystemExit) as error:  # a program's main() may end in sys.exit()
-        kind = type(error).__name__
+        safe_to_call_failed = harmless or getattr(error, "certain", False)
+    except (Exception, SystemExit) as error:  # a program's main() may call sys.exit()
+        error_class = type(error).__name__
         logger.error(
             "internal error",
             exc_info=not knows_secrets,
-            extra={"command": type(command).__name__, "kind": kind},
+            extra={"command": type(command).__name__, "kind": error_class},
         )
-        reason = f"error in the {process}: {kind if knows_secrets else repr(error)}"
-        certain = harmless
-    return (CommandFailed if certain else CommandUnknown)(command=command, reason=reason)
+        reason = f"error in the {process}: {error_class if knows_secrets else repr(error)}"
+        safe_to_call_failed = harmless
+    return (CommandFailed if safe_to_call_failed else CommandUnknown)(
+        command=command, reason=reason
+    )
 
 
 class WorkerClosed(EtcdMesosError):
-    """The worker takes no more jobs."""
+    """The worker is closed, and accepts no more jobs."""
 
 
 class OrderedWorker:
-    """One thread that does jobs in the order they were handed in.  An exception from a job is
-    logged and ends only that job."""
+    """A Worker with one thread, which runs jobs in the order in which they were submitted.
+
+    If a job raises, the error is logged and the next job runs.
+    """
 
     def __init__(self, name: str) -> None:
-        """Starts the thread, called `name`."""
+        """Start the worker's thread, which is called `name`."""
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._closed = False
@@ -174,7 +195,7 @@ class OrderedWorker:
         self._thread.start()
 
     def do(self, job: Job) -> None:
-        """Hand in a job.  Returns at once.  Raises WorkerClosed."""
+        """Submit a job and return immediately.  Raises WorkerClosed."""
         with self._lock:
             if self._closed:
                 raise WorkerClosed("closed")
@@ -182,22 +203,23 @@ class OrderedWorker:
 
     @property
     def closed(self) -> bool:
-        """True once `close` was called; the jobs still waiting then should give up."""
+        """Return whether `close` was called.  Jobs that are still queued should then give up."""
         return self._closed
 
     def close(self) -> None:
-        """Take no more jobs; the thread ends after those handed in.  Returns at once."""
+        """Stop accepting jobs, and return immediately.  The thread exits after the queued jobs."""
         with self._lock:
             if not self._closed:
                 self._closed = True
                 self._jobs.put(None)
 
     def join(self, seconds: float) -> None:
-        """Wait for the thread to end, at most `seconds`."""
+        """Wait at most `seconds` for the thread to exit.  A job that calls this does not wait."""
         if self._thread is not threading.current_thread():
             self._thread.join(seconds)
 
     def _run(self) -> None:
+        """Run the queued jobs until `close` queues None."""
         while (job := self._jobs.get()) is not None:
             try:
                 job()
@@ -206,31 +228,36 @@ class OrderedWorker:
 
 
 class Functions(Port):
-    """A CommandPort.  Each function is called with its command, and may take its time.
+    """A CommandPort that calls a function for each command, in a new thread.  It may block.
 
-    It returns the observation that the command ends in, or None if it was carried out.  If it
-    raises, nobody knows whether that was before or after it did its work; if it does know, it
-    returns a CommandFailed.  A coroutine runs on a new event loop in the command's thread.
+    The function gets the command, and returns an observation, or None for success.  If it raises,
+    the command may have taken effect, so its outcome is unknown.  A function that knows that it had
+    no effect returns a CommandFailed.  A coroutine runs on a new event loop in that thread.
     """
 
     expected = (OSError, subprocess.SubprocessError, EtcdMesosError)
     process = "program"
 
     def __init__(self, post: Post[Event], functions: Mapping[type[Any], Function]) -> None:
-        """`functions` has one for each class of commands."""
-        super().__init__(post, _ThreadForEach())
+        """Create a port with a function for each class of command."""
+        super().__init__(post, _ThreadPerJobWorker())
         self.carries_out = tuple(functions)
         self._functions = functions
 
     def _carry_out(self, command: Command, /) -> Event:
+        """Call the command's function, and return the event for its result."""
         result = self._functions[type(command)](command)
         if isinstance(result, Coroutine):
-            result = _awaited(command, result)
+            result = _run_coroutine(command, result)
         return result_event(command, result)
 
 
 def result_event(command: Command, result: object) -> Event:
-    """The event for a function's result.  An empty result, such as exit status 0, is a success."""
+    """Return the event for a function's result.
+
+    An empty result, such as None or exit status 0, is a success.  Raises TypeError for False, and
+    for any other value that is not an event.
+    """
     if isinstance(result, Event):
         return result
     if result or result is False:
@@ -241,7 +268,8 @@ def result_event(command: Command, result: object) -> Event:
     return CommandDone(command=command)
 
 
-def _awaited(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> Event | None:
+def _run_coroutine(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> Event | None:
+    """Run a command's coroutine on a new event loop.  A cancellation is an unknown outcome."""
     import asyncio  # slow to import, and most programs do not need it
 
     try:
@@ -250,8 +278,8 @@ def _awaited(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> 
         return CommandUnknown(command=command, reason="the coroutine was cancelled")
 
 
-class _ThreadForEach:
-    """A Worker whose jobs wait for nobody."""
+class _ThreadPerJobWorker:
+    """A Worker that starts a thread for each job, so that no job waits for another."""
 
     def __init__(self) -> None:
         self._closed = False
@@ -269,6 +297,6 @@ class _ThreadForEach:
         self._closed = True
 
     def join(self, seconds: float, /) -> None:
-        until = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         for thread in self._threads:
-            thread.join(max(0.0, until - time.monotonic()))
+            thread.join(max(0.0, deadline - time.monotonic()))

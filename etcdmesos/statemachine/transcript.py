@@ -1,4 +1,4 @@
-"""The steps of a test run, in words."""
+"""A readable log of the steps of a test run, which is shown when the test fails."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Transcript:
 
     @property
     def steps(self) -> tuple[str, ...]:
-        """The text of each step."""
+        """Return the text of each step: its number, its time, and a line for each consequence."""
         return tuple(
             f"{number:3}. {now:4g} s  "
             + f"\n{'':15}".join(" ".join(map(str, words)) for words in lines)

@@ -34,12 +34,12 @@ OF_THE_LIBRARY = (
 
 
 def event_name(kind: type[Event | Command]) -> str:
-    """The trigger for an event class, such as `task_updated` for TaskUpdated."""
+    """Return the trigger for an event class, such as `task_updated` for TaskUpdated."""
     return _in_snake_case(kind.__name__)
 
 
 def outcome_name(command: type[Command], how: type[Event]) -> str:
-    """The trigger for a command's outcome, such as `fence_done` for Fence."""
+    """Return the trigger for a command's outcome, such as `fence_done` for Fence."""
     return event_name(command) + event_name(how).removeprefix("command")
 
 
@@ -49,28 +49,32 @@ def _in_snake_case(name: str) -> str:
 
 
 def outcome_trigger(definition: Definition, command: Command, how: type[Event]) -> str:
-    """The command's own trigger for this outcome if the chart has it, or else the shared one."""
-    own = outcome_name(type(command), how)
-    return own if own in definition.events else event_name(how)
+    """Return the command's own trigger for this outcome, such as `fence_done`.
+
+    If the chart does not have it, return the shared one, such as `command_done`.
+    """
+    own_trigger = outcome_name(type(command), how)
+    return own_trigger if own_trigger in definition.events else event_name(how)
 
 
 def check_events(
     definition: Definition, events: Iterable[type[Event]], commands: Iterable[type[Command]]
 ) -> None:
-    posted = {event_name(kind): kind for kind in events}
-    outcomes = {outcome_name(kind, how) for kind in commands for how in OUTCOMES}
+    """Raise BadChart if the chart has an event without a class, or lacks one of `events`."""
+    posted = {event_name(cls): cls for cls in events}
+    outcomes = {outcome_name(cls, outcome) for cls in commands for outcome in OUTCOMES}
     known = {*posted, *outcomes, *map(event_name, OF_THE_LIBRARY), *definition.automatic}
     for name in definition.events:
         if name not in known:
-            said = f"unknown event {name}: the controller has no class for it"
+            message = f"unknown event {name}: the controller has no class for it"
             for other in known:
                 if other.replace("_", "") == name.replace("_", ""):
-                    said = f"unknown event {name}: did you mean {other}?"
-            raise BadChart(f"{definition.place('events', name)}: {said}")
-    for name, kind in posted.items():
+                    message = f"unknown event {name}: did you mean {other}?"
+            raise BadChart(f"{definition.place('events', name)}: {message}")
+    for name, cls in posted.items():
         if name not in definition.events:
-            said = f"events is missing {name}, which is posted as {kind.__name__}"
-            raise BadChart(f"{definition.place('events')}: {said}")
+            message = f"events is missing {name}, which is posted as {cls.__name__}"
+            raise BadChart(f"{definition.place('events')}: {message}")
 
 
 def bound(
@@ -82,86 +86,108 @@ def bound(
     argument.  Raises BadChart if the chart uses the function for an event that the parameter's
     annotation excludes.  Annotations may name `kinds`.
     """
-    names = {kind.__name__: kind for kind in kinds}
-    return {name: _bound(definition, name, function, names) for name, function in functions.items()}
+    classes_by_name = {kind.__name__: kind for kind in kinds}
+    return {
+        name: _bind_function(definition, name, function, classes_by_name)
+        for name, function in functions.items()
+    }
 
 
-def _bound(
-    definition: Definition, name: str, function: Callable[..., Any], names: Mapping[str, type]
+def _bind_function(
+    definition: Definition,
+    name: str,
+    function: Callable[..., Any],
+    classes_by_name: Mapping[str, type],
 ) -> Callable[[Any], Any]:
+    """Return `function` as a callable that takes only the context.
+
+    If the function has a second parameter, the result passes the context's event for it.  If a
+    decorator accepts both one and two arguments, the parameter's type and name suggest which to
+    try.
+    """
     parameter = _second_parameter(function)
-    may_be_supplied = parameter is not None and accepts(function, 1)
-    if parameter is None or (may_be_supplied and not accepts(function, 2)):
+    decorator_may_supply = parameter is not None and accepts(function, 1)
+    if parameter is None or (decorator_may_supply and not accepts(function, 2)):
         return function
     try:
-        declared = _declared_type(function, parameter, names)
+        declared = _declared_type(function, parameter, classes_by_name)
     except NameError as error:
-        if may_be_supplied:
+        if decorator_may_supply:
             return _with_event_if_needed(function, likely=False)
-        said = f"the event type of {name} cannot be resolved: {error}"
-        raise BadChart(f"{definition.origin}: {said}; import it at run time") from error
-    if may_be_supplied and not _includes_events(declared):
+        message = f"the event type of {name} cannot be resolved: {error}"
+        raise BadChart(f"{definition.origin}: {message}; import it at run time") from error
+    if decorator_may_supply and not _includes_events(declared):
         return _with_event_if_needed(function, likely=parameter.name.endswith("event"))
     _check_uses(definition, name, declared)
-    if may_be_supplied:
+    if decorator_may_supply:
         return _with_event_if_needed(function, likely=True)
     return _with_event(function)
 
 
 def _second_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:
-    """The second parameter of the undecorated function, or None if it requires only one."""
-    if len(found := parameters(function)) < 2:
+    """Return the undecorated function's second parameter, or None if it requires only one."""
+    if len(all_parameters := parameters(function)) < 2:
         return None
-    second = found[1]
+    second = all_parameters[1]
     required = second.default is second.empty and second.kind <= second.POSITIONAL_OR_KEYWORD
     return second if required else None
 
 
 def _declared_type(
-    function: Callable[..., Any], parameter: inspect.Parameter, names: Mapping[str, type]
+    function: Callable[..., Any], parameter: inspect.Parameter, classes_by_name: Mapping[str, type]
 ) -> Any:
+    """Return the parameter's annotated type, or Any.  Raises NameError if it cannot be resolved."""
     if parameter.annotation is parameter.empty:
         return Any
     scope = getattr(inspect.unwrap(function), "__globals__", {})
-    return resolved(parameter.annotation, scope, names)
+    return resolved(parameter.annotation, scope, classes_by_name)
 
 
 def _includes_events(declared: Any) -> bool:
+    """Return whether the type `declared` is an event class, or a union that contains one."""
     kinds = (typing.get_origin(kind) or kind for kind in alternatives(declared))
     return any(isinstance(kind, type) and issubclass(kind, Event) for kind in kinds)
 
 
 def _check_uses(definition: Definition, name: str, declared: Any) -> None:
+    """Raise BadChart if the chart uses the function `name` for an event of another type.
+
+    `declared` is the annotated type of the function's event parameter.
+    """
     if declared in (Event, Any, object):
         return
     accepted = sorted(set(_triggers_of(declared)))
-    for one in definition.transitions:
-        if name in (*one.conditions, *one.before) and one.trigger not in accepted:
-            given = "every event" if one.trigger in definition.automatic else one.trigger
-            takes = [trigger for trigger in accepted if trigger in definition.events] or accepted
-            said = f"{name} would get {given}, but declares {' or '.join(takes)}"
-            raise BadChart(f"{one.place}: {said}: correct the chart or the annotation")
+    for entry in definition.transitions:
+        if name in (*entry.conditions, *entry.before) and entry.trigger not in accepted:
+            actual = "every event" if entry.trigger in definition.automatic else entry.trigger
+            expected = [trigger for trigger in accepted if trigger in definition.events] or accepted
+            message = f"{name} would get {actual}, but declares {' or '.join(expected)}"
+            raise BadChart(f"{entry.place}: {message}: correct the chart or the annotation")
 
 
 def _triggers_of(declared: Any) -> Iterator[str]:
-    """The triggers whose events always have the declared type."""
-    for one in alternatives(declared):
-        kind = typing.get_origin(one) or one
-        if kind not in OUTCOMES:
-            yield from map(event_name, _family(kind))
+    """Yield the triggers whose events always have the declared type."""
+    for alternative in alternatives(declared):
+        event_class = typing.get_origin(alternative) or alternative
+        if event_class not in OUTCOMES:
+            yield from map(event_name, _class_and_subclasses(event_class))
             continue
-        (commands,) = typing.get_args(one) or (Command,)
-        for command in alternatives(Command if commands is Any else commands):
-            yield from (outcome_name(sub, kind) for sub in _family(command))
+        (command_type,) = typing.get_args(alternative) or (Command,)
+        for command in alternatives(Command if command_type is Any else command_type):
+            yield from (
+                outcome_name(subclass, event_class) for subclass in _class_and_subclasses(command)
+            )
 
 
-def _family(kind: type[Any]) -> Iterator[type[Any]]:
-    yield kind
-    for sub in kind.__subclasses__():
-        yield from _family(sub)
+def _class_and_subclasses(cls: type[Any]) -> Iterator[type[Any]]:
+    yield cls
+    for subclass in cls.__subclasses__():
+        yield from _class_and_subclasses(subclass)
 
 
 def _with_event(function: Callable[..., Any]) -> Callable[[Any], Any]:
+    """Wrap `function` so that it gets the context's event as its second argument."""
+
     @wraps(function)
     def call(context: Any) -> Any:
         return function(context, context.event)
@@ -172,8 +198,9 @@ def _with_event(function: Callable[..., Any]) -> Callable[[Any], Any]:
 def _with_event_if_needed(function: Callable[..., Any], *, likely: bool) -> Callable[[Any], Any]:
     """Bind a function whose decorator takes `*args`, and so may or may not need the event.
 
-    No signature tells which.  If Python rejects the arguments of the more likely call, the
-    function's body has not run, and the other call is made.
+    No signature tells which, so the call with the event is tried first if `likely` is true.  If
+    Python rejects the arguments of the first call, the function's body has not run, and the other
+    call is made.
     """
     with_event = _with_event(function)
     first, second = (with_event, function) if likely else (function, with_event)

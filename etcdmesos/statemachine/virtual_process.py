@@ -43,9 +43,9 @@ from etcdmesos.statemachine.transcript import Transcript
 from etcdmesos.statemachine.triggers import event_name
 
 MOST_STEPS = 1000
-"""Steps without a fault within which a controller must settle."""
+"""The number of steps without a fault within which a controller must settle."""
 MOST_AT_ONCE = 20
-"""Times that the timer may fire, or the process may exit, at the same moment."""
+"""How often the timer may fire, or the process may exit, without any time passing."""
 
 Answers = Mapping[type[Command], Callable[[Any], Event]]
 
@@ -70,6 +70,7 @@ class VirtualProcess:
         self._reset_run()
 
     def _reset_run(self) -> None:
+        """Reset the record, the clock, the commands and the environment for a new run."""
         self.record: Any = None
         self.now = 0.0
         self._exits_in_a_row = 0
@@ -105,6 +106,7 @@ class VirtualProcess:
 
     @property
     def _next_timer(self) -> float | None:
+        """Return when the timer fires next, or None if it never does."""
         return None if self.loop.wake_at == math.inf else self.loop.wake_at
 
     # What can happen
@@ -132,6 +134,7 @@ class VirtualProcess:
         self._restart(downtime)
 
     def _restart(self, downtime: float) -> None:
+        """Start a new process after `downtime` seconds.  The old process's commands are lost."""
         self._lose_all_commands()  # their delay counts from the crash
         if downtime:
             self._transcript.then(f"it is down for {downtime:g} s")
@@ -151,35 +154,40 @@ class VirtualProcess:
         """Deliver an event, unless the chart says that it is impossible in this state."""
         name = event_name(type(event))
         impossible = self.controller.chart.definition.impossible
-        if not any(one.trigger == name and self.state in one.source for one in impossible):
+        if not any(entry.trigger == name and self.state in entry.source for entry in impossible):
             self._transcript.step(self.now, "an event arrives")
             self._observe(event)
 
     def _possible_happenings(self) -> list[str]:
+        """Return the names of the environment's `happens` methods that may be called now."""
         return possible(self._environment, self._happenings)
 
     def _happen(self, name: str) -> None:
-        """Call a method of the environment that is marked with `happens`."""
+        """Call one of the environment's `happens` methods, and deliver the events it returns."""
         self._happenings[name] -= 1
         self._transcript.step(self.now, name.replace("_", " "))
         loop = self.loop
         for event in listed(getattr(self._environment, name)()):
-            if self.loop is loop:
+            if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._observe(event)
         self._check_environment()
 
     def _can_respond_late(self, command: Command) -> bool:
-        """Whether `command` can take effect at one moment, and be reported at another or never."""
-        modelled = type(self).make_environment is not None
-        return modelled and not self._is_local(command) and self._response(command) is None
+        """Return whether `command` can take effect now, and be reported later or never."""
+        has_environment = type(self).make_environment is not None
+        return (
+            has_environment and not self._is_local(command) and self._held_response(command) is None
+        )
 
     def _take_effect(self, command: Command) -> None:
+        """Apply a command in progress to the environment, and hold back its response."""
         self._transcript.step(self.now, command, "takes effect, and its response is delayed")
         self._responses.append((command, tuple(self.answer(command))))
         self._check_environment()
 
-    def _take_effect_late(self, which: int) -> None:
-        command, _ = self._delayed.pop(which)
+    def _take_effect_late(self, index: int) -> None:
+        """Apply a command that timed out or outlived its process.  No event reports this."""
+        command, _ = self._delayed.pop(index)
         self._transcript.step(self.now, "the earlier", command, "takes effect after all")
         listed(self._environment.carry_out(command))
         self._check_environment()
@@ -187,7 +195,7 @@ class VirtualProcess:
     def end(self, command: Command, how: str) -> None:
         """Complete a command.  `how` is "done", "failed" or "lost"."""
         if how == "done":
-            response = self._response(command)
+            response = self._held_response(command)
             self._transcript.step(
                 self.now, command, "completes" if response is None else "responds"
             )
@@ -197,14 +205,15 @@ class VirtualProcess:
             self._inject(command, wanted if wanted in faults else faults[0])
 
     def _faults_of(self, command: Command) -> list[CallFault]:
-        """The faults that can still hit a command in progress."""
+        """Return the faults that can still hit a command in progress."""
         faults = command_faults(local=self._is_local(command))
-        if self._response(command) is not None:
+        if self._held_response(command) is not None:
             return [fault for fault in faults if fault != FAILS and not fault.takes_effect]
-        modelled = type(self).make_environment is not None
-        return [fault for fault in faults if modelled or not fault.takes_effect]
+        has_environment = type(self).make_environment is not None
+        return [fault for fault in faults if has_environment or not fault.takes_effect]
 
     def _inject(self, command: Command, fault: CallFault) -> None:
+        """Apply `fault` to a command in progress: crash the process, or deliver the failure."""
         self._transcript.step(self.now, command, fault.description)
         if fault.takes_effect:
             self._responses.append((command, tuple(self.answer(command))))
@@ -231,8 +240,10 @@ class VirtualProcess:
             else:
                 raise Broken(f"waits forever while {self.state}")
         if self.under_way and self._is_settled():
-            said = f"does not settle: {self.under_way[0]} or another command is always in progress"
-            raise Broken(f"{said}; repeat commands with `every`")
+            message = (
+                f"does not settle: {self.under_way[0]} or another command is always in progress"
+            )
+            raise Broken(f"{message}; repeat commands with `every`")
         raise Broken(
             f"does not settle: still {self.state} after {MOST_STEPS} steps without a fault"
         )
@@ -240,61 +251,75 @@ class VirtualProcess:
     # Commands
 
     def answer(self, command: Command) -> Iterable[Event]:
-        """Carry out a command.  Returns its outcome, and any events that follow."""
+        """Apply `command` to the environment.  Return its outcome, and any events that follow."""
         events = listed(self._environment.carry_out(command))
         return events or (self.answers.get(type(command), _done)(command),)
 
     def _complete(self, command: Command, response: Iterable[Event] | None = None) -> None:
+        """Deliver the events that complete `command`.  Without a `response`, execute it first.
+
+        Raises Broken if the controller still considers the command to be in progress afterwards.
+        """
         sent_in, loop, event = self.forget(command), self.loop, None
         for event in self.answer(command) if response is None else response:
-            if self.loop is loop:
+            if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._deliver(event, command, sent_in)
-        known = find(getattr(self.loop.model, "commands_asked", ()), command)
-        if event and known and known.under_way and command not in self.under_way:
-            kind, said = type(command).__name__, type(event).__name__
-            advice = f"set `ends = {kind}` in its class"
+        request = find(getattr(self.loop.model, "commands_asked", ()), command)
+        if event and request and request.under_way and command not in self.under_way:
+            command_class, event_class = type(command).__name__, type(event).__name__
+            advice = f"set `ends = {command_class}` in its class"
             if isinstance(command, event.ends):
                 advice = "fields with the same name must be equal"
-            raise Broken(f"{said} does not complete {command}: {advice}")
+            raise Broken(f"{event_class} does not complete {command}: {advice}")
 
     def _observe(self, event: Event) -> None:
-        known = ended_by(getattr(self.loop.model, "commands_asked", ()), event)
-        if known is not None and known.command in self.under_way:
-            self._lose_track(known.command)
-            self._deliver(event, known.command, self.forget(known.command))
+        """Deliver an outside event, which may also complete a command in progress.
+
+        Such a command may still take effect later.
+        """
+        request = ended_by(getattr(self.loop.model, "commands_asked", ()), event)
+        if request is not None and request.command in self.under_way:
+            self._lose_track(request.command)
+            self._deliver(event, request.command, self.forget(request.command))
         else:
             self.take(event)
 
     def _deliver(self, event: Event, command: Command, sent_in: str) -> None:
+        """Deliver the outcome of `command`, after checking that it cannot end the wrong state."""
         check_outcome(self.controller, self.loop.model, event, self.now, command, sent_in)
         self.take(event)
 
     def forget(self, command: Command) -> str:
         """Remove a command from those in progress.  Returns the state that requested it."""
-        which = self.under_way.index(command)
-        del self.under_way[which]
-        self._responses = [one for one in self._responses if one[0] != command]
-        return self.asked_while.pop(which)
+        index = self.under_way.index(command)
+        del self.under_way[index]
+        self._responses = [entry for entry in self._responses if entry[0] != command]
+        return self.asked_while.pop(index)
 
-    def _response(self, command: Command) -> tuple[Event, ...] | None:
-        return next((events for one, events in self._responses if one == command), None)
+    def _held_response(self, command: Command) -> tuple[Event, ...] | None:
+        """Return the events held back for `command`, or None if it has not taken effect yet."""
+        return next((events for other, events in self._responses if other == command), None)
 
     def _is_local(self, command: Command) -> bool:
+        """Return whether `command` runs inside the process, so that its outcome is never lost."""
         return isinstance(command, (*self.never_lost, *self._environment.local))
 
     def _lose_track(self, command: Command) -> None:
+        """Let `command` take effect unnoticed within its `longest_delay`, if it still can."""
         if self._can_respond_late(command) and command.longest_delay > 0:
             self._delayed.append((command, self.now + command.longest_delay))
 
     def _lose_all_commands(self) -> None:
+        """Lose track of all commands in progress, as in a crash."""
         for command in self.under_way:
             self._lose_track(command)
         self.under_way, self._responses = [], []
 
     def _advance(self, now: float) -> None:
+        """Set the clock.  Forget earlier failures, and lost commands that can no longer act."""
         self.now = now
-        self.failed = [one for one in self.failed if one[1] == now]
-        self._delayed = [one for one in self._delayed if one[1] > now]
+        self.failed = [entry for entry in self.failed if entry[1] == now]
+        self._delayed = [entry for entry in self._delayed if entry[1] > now]
 
     # The loop
 
@@ -302,6 +327,7 @@ class VirtualProcess:
         return Loop(self._checked_step, model, self.check, self.fail)
 
     def _checked_step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
+        """Take a step with the testers' checks, and add it to the coverage and the transcript."""
         if not isinstance(event, TimerFired | CommandDone | CommandUnknown):
             self._transcript.then("receives", event)
         step = self._coverage.step(self.controller, model, event, now)
@@ -311,15 +337,17 @@ class VirtualProcess:
 
     def take(self, event: Event) -> None:
         """Process an event as the real runtime does."""
-        turn, answer = self.loop.take(event, self.now), None
+        turn, response = self.loop.take(event, self.now), None
         try:
             while True:
-                answer = self.do(turn.send(answer))
+                response = self.do(turn.send(response))
         except StopIteration:
             downtime = None
         except _Killed as killed:
             (downtime,) = killed.args
-        instant = [one for one in self.under_way if isinstance(one, self._environment.instant)]
+        instant_commands = [
+            command for command in self.under_way if isinstance(command, self._environment.instant)
+        ]
         if downtime is not None:
             self._restart(downtime)
         elif self.loop.urgent:
@@ -327,11 +355,11 @@ class VirtualProcess:
         else:
             self._exits_in_a_row = 0
             self._check_environment()
-            if instant:
-                self._complete(instant[0])
+            if instant_commands:
+                self._complete(instant_commands[0])
 
     def do(self, asked: Request[Any]) -> Any:
-        """Save or read the record, or send a command."""
+        """Execute a request of the loop: save or read the record, or send a command."""
         if isinstance(asked, Read):
             return self.record
         if isinstance(asked, Save):
@@ -353,6 +381,7 @@ class VirtualProcess:
         return None
 
     def _save_record(self, record: Any) -> StoreError | None:
+        """Save `record`, subject to the next fault.  Return the store's error, or raise _Killed."""
         fault = self._next_save_fault()
         if fault is None or fault.takes_effect:
             self.record = stored(self.controller, self.loop.model, record)
@@ -364,13 +393,13 @@ class VirtualProcess:
         return error
 
     def _next_save_fault(self) -> CallFault | None:
-        """Each tester chooses the fault in its own way."""
+        """Return the fault for the next save, or None.  Each tester overrides this."""
         return None
 
     # Checks
 
     def submit(self, command: Command) -> None:
-        """Add a command to those in progress."""
+        """Add a command to those in progress.  Raises Broken if it must not be sent now."""
         if self.unsaved and not isinstance(command, self._environment.sent_unsaved):
             raise Broken(f"{command} was sent although the record was not saved")
         if command in self.under_way:
@@ -379,43 +408,47 @@ class VirtualProcess:
             raise Broken(f"{command} failed and is requested again with no delay")
         for other in self.under_way:
             if command.order_key is not None and command.order_key == other.order_key:
-                said = f"{command} was sent while {other} holds its key"
-                raise Broken(f"{said}: give observations the fields that identify their command")
+                message = f"{command} was sent while {other} holds its key"
+                raise Broken(f"{message}: give observations the fields that identify their command")
         self.under_way.append(command)
         self.asked_while.append(requested_in(self.loop.model, command))
 
     def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:
-        """Check a step for endless loops."""
-        if said := endless(event, before, step, self.now):
-            raise Broken(said)
-        if asked := _asked(step):
-            later = (self.controller.step(before, event, self.now + n * SOON) for n in (1, 2))
-            # One that changes once has a reason: a time-out is over.
-            for one, other, last in zip(asked, *map(_asked, later), strict=False):
-                if type(one) is type(other) is type(last) and one != other != last != one:
-                    said = f"{one} becomes {other} a moment later, so both would be sent"
-                    raise Broken(f"{said}: a command must not contain the current time")
+        """Raise Broken if the step causes a busy loop, or a command contains the current time."""
+        if problem := endless(event, before, step, self.now):
+            raise Broken(problem)
+        if commands := _asked_commands(step):
+            later_steps = (self.controller.step(before, event, self.now + n * SOON) for n in (1, 2))
+            # Repeat the step at two later moments.  A command may change once, because a timeout
+            # has expired.  If it differs all three times, it contains the time.
+            for first, second, third in zip(
+                commands, *map(_asked_commands, later_steps), strict=False
+            ):
+                if type(first) is type(second) is type(third) and first != second != third != first:
+                    problem = f"{first} becomes {second} a moment later, so both would be sent"
+                    raise Broken(f"{problem}: a command must not contain the current time")
 
     def fail(self, _event: Event, error: Exception) -> None:
-        """The controller raised: an invariant is violated, or the event is impossible."""
+        """Raise the controller's error, such as a violated invariant, so that the test fails."""
         raise error
 
     def _check_environment(self) -> None:
         environment.check(self._environment, self.loop.model)
 
     def _is_settled(self) -> bool:
+        """Return whether both the test's `settled` and the environment consider the job done."""
         model = self.loop.model
         return type(self).settled(model) and self._environment.settled(model)
 
 
 class _Killed(Exception):
-    """The process ends at this point.  The argument is its downtime."""
+    """The process exits or crashes at this point.  The argument is its downtime in seconds."""
 
 
-def _asked(step: Step[Any, Any]) -> list[Command]:
-    """What the step asks for, without what it emits."""
-    asked = getattr(step.model, "commands_asked", ())
-    return [command for command in step.commands if find(asked, command) is not None]
+def _asked_commands(step: Step[Any, Any]) -> list[Command]:
+    """Return the step's commands that come from `ask`, and not those from `emit`."""
+    requests = getattr(step.model, "commands_asked", ())
+    return [command for command in step.commands if find(requests, command) is not None]
 
 
 def _done(command: Command) -> Event:
