@@ -80,7 +80,8 @@ class AsyncRuntime(BaseRuntime[M, R]):
 
     async def _process_event(self, event: Event) -> None:
         """Run one step, and execute each request that it yields."""
-        turn, response = self._start_turn(event), None
+        turn = self._start_turn(event)
+        response = None
         with suppress(StopIteration):
             while True:
                 request = turn.send(response)
@@ -150,7 +151,11 @@ class Coroutines:
         if task.cancelled():
             self._post(CommandUnknown(command=command, reason="the task was cancelled"))
             return
-        expected, process = Functions.expected, Functions.process
-        self._post(
-            outcome(command, task.result, expected=expected, process=process, knows_secrets=False)
+        event = outcome(
+            command,
+            task.result,
+            expected=Functions.expected,
+            process=Functions.process,
+            knows_secrets=False,
         )
+        self._post(event)

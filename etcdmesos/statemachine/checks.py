@@ -80,10 +80,12 @@ def check_outcome(
     `event` is the outcome of `command`, which the state `sent_in` requested.  It must not end a
     later state that is waiting for another command.  docs/library/testing.md lists the exceptions.
     """
-    chart, state = controller.chart.definition, model.phase
+    chart = controller.chart.definition
+    state = model.phase
     if state == sent_in or not (isinstance(event, OUTCOMES) or isinstance(command, event.ends)):
         return
-    trigger, advice = event_name(type(event)), "ignore it there, or mark the entry `late: true`"
+    trigger = event_name(type(event))
+    advice = "ignore it there, or mark the entry `late: true`"
     if isinstance(event, OUTCOMES):
         own_trigger = outcome_name(type(command), type(event))
         trigger = outcome_trigger(chart, command, type(event))
@@ -91,23 +93,22 @@ def check_outcome(
     entries = chart.transitions_of(state, trigger)
     if not entries or any(entry.late for entry in entries):
         return
-    ends_on_any_success = trigger == event_name(CommandDone) and any(
-        entry.dest for entry in entries
-    )
-    if not ends_on_any_success and _effects(entries) == _effects(
-        chart.transitions_of(sent_in, trigger)
-    ):
+    # An event that means the same in both states is no mix-up.  The exception is `command_done`
+    # with a `dest`, because then the success of any command would end the state.
+    changes_state = any(entry.dest for entry in entries)
+    ends_on_any_success = trigger == event_name(CommandDone) and changes_state
+    same_effect = _effects(entries) == _effects(chart.transitions_of(sent_in, trigger))
+    if same_effect and not ends_on_any_success:
         return
     wanted = controller.wanted(model, now)
-    pending = (
-        request.command for request in getattr(model, "commands_asked", ()) if request.under_way
-    )
+    requests = getattr(model, "commands_asked", ())
+    pending = (request.command for request in requests if request.under_way)
     waits_for_another = any(other != command for other in (*wanted, *pending))
     if command in wanted or not (ends_on_any_success or waits_for_another):
         return
-    state_with_event, state_without_event = (
-        controller.step(model, delivered, now).model.phase for delivered in (event, TimerFired())
-    )
+    # The event is not to blame if an automatic transition would leave the state anyway.
+    state_with_event = controller.step(model, event, now).model.phase
+    state_without_event = controller.step(model, TimerFired(), now).model.phase
     if state_with_event not in (state, state_without_event):
         message = f"the outcome of {command}, requested while {sent_in}, ends {state}"
         raise Broken(f"{message}: {advice} ({trigger}, {entries[0].place})")

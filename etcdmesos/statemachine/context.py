@@ -106,7 +106,8 @@ def changed(value: V, changes: Mapping[str, object]) -> V:
     a sixth of every step.  Raises TypeError if there is no such field.
     """
     cls: Any = type(value)
-    slots, old_fields = _slot_fields(cls), vars(value)
+    slots = _slot_fields(cls)
+    old_fields = vars(value)
     if slots:
         old_fields = {**old_fields, **{name: getattr(value, name) for name in slots}}
     new_fields = {**old_fields, **changes}

@@ -89,7 +89,8 @@ class Controller(Generic[C, M, R]):
         if functions is not None:
             if events is None:
                 # A base class of other events counts as an event only if the chart lists it.
-                event_classes, chart_events = _own_subclasses(Event, functions), definition.events
+                event_classes = _own_subclasses(Event, functions)
+                chart_events = definition.events
                 events = [
                     cls
                     for cls in event_classes
@@ -180,7 +181,8 @@ class Controller(Generic[C, M, R]):
             if save is None and not sends_commands and context.now < save_at:
                 context = context.wake_by(save_at)
             else:
-                save, context = record, context.update(save_at=None)
+                save = record
+                context = context.update(save_at=None)
         return Step(
             model=context.model, save=save, commands=context.commands, wake_at=context.wake_at
         )
@@ -289,7 +291,8 @@ def _apply_event(chart: Chart[C], context: C) -> C:
     The outcome of a requested command uses its own trigger, such as `fence_done`, if the chart has
     one.  A built-in event that the chart does not name has no transition, but `reconcile` runs.
     """
-    event, trigger = context.event, event_name(type(context.event))
+    event = context.event
+    trigger = event_name(type(event))
     if isinstance(event, type):
         raise TypeError(f"expected an event, not its class: write {event.__name__}()")
     chart_events = chart.definition.events
@@ -310,11 +313,9 @@ def _apply_event(chart: Chart[C], context: C) -> C:
                 f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
             )
             raise IllegalEvent(f"{trigger}: {message}")
-    return (
-        context
-        if trigger not in chart_events and isinstance(event, UNSPOKEN)
-        else _fire(chart, trigger, context)
-    )
+    if trigger not in chart_events and isinstance(event, UNSPOKEN):
+        return context
+    return _fire(chart, trigger, context)
 
 
 def _fire(chart: Chart[C], trigger: str, context: C) -> C:

@@ -333,7 +333,8 @@ def _validate(definition: Definition) -> None:
 
 def _unknown_names(definition: Definition) -> Iterable[Problem]:
     """Yield a problem for each use of a state or an event that the chart does not declare."""
-    states, triggers = set(definition.states), set(definition.events)
+    states = set(definition.states)
+    triggers = set(definition.events)
     if definition.initial not in states:
         message = f"the initial state {definition.initial} is not a state"
         yield definition.place("initial"), message
@@ -401,9 +402,8 @@ def _order_problems(
 
 def _graph_problems(definition: Definition) -> Iterable[Problem]:
     """Yield a problem for each unreachable state, dead end, or final state that can be left."""
-    edges = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source} - {
-        (state, state) for state in definition.states
-    }
+    edges = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source}
+    edges -= {(state, state) for state in definition.states}
     reached = {definition.initial}
     while newly_reached := {dest for source, dest in edges if source in reached} - reached:
         reached |= newly_reached

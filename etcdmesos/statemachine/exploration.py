@@ -106,9 +106,16 @@ def explore(
         pass
 
     Process.configure(controller, start, settled, answers, environment)
-    bounds = _Bounds(1 if faults is None else faults, faults is None, crashes, seconds, max_states)
+    bounds = _Bounds(
+        faults=1 if faults is None else faults,
+        failed_retry=faults is None,
+        crashes=crashes,
+        seconds=seconds,
+        max_states=max_states,
+    )
     root = Process(tuple(events), bounds)
-    search, coverage = _Search(root), root._coverage
+    search = _Search(root)
+    coverage = root._coverage
     if (counterexample := search.run()) is None:
         coverage.log("explore")
     return Exploration(
@@ -163,7 +170,8 @@ class _Process(VirtualProcess):
 
     def __init__(self, events: tuple[Event, ...], bounds: _Bounds) -> None:
         super().__init__()
-        self.events_left, self.bounds = events, bounds
+        self.events_left = events
+        self.bounds = bounds
         self.faults: tuple[CallFault, ...] = ()
         self.retry_may_fail = False
         """Whether the next command may fail without counting against the limit of faults."""
@@ -177,10 +185,12 @@ class _Process(VirtualProcess):
         for name, value in vars(self).items():
             if isinstance(value, list | dict):
                 setattr(other, name, value.copy())
-        other._environment, other._transcript = deepcopy(self._environment), Transcript()
+        other._environment = deepcopy(self._environment)
+        other._transcript = Transcript()
         if hasattr(self, "loop"):
             other.loop = other._new_loop(self.loop.model)
-            other.loop.wake_at, other.loop.store = self.loop.wake_at, copy(self.loop.store)
+            other.loop.wake_at = self.loop.wake_at
+            other.loop.store = copy(self.loop.store)
         return other
 
     def identity(self, number: Numbering) -> int:
@@ -251,7 +261,8 @@ class _Process(VirtualProcess):
         elif move.method is _Process.end:
             self.retry_may_fail = False
         self.faults += move.faults
-        self.saves, self._planned_save_faults = 0, iter(move.saves)
+        self.saves = 0
+        self._planned_save_faults = iter(move.saves)
         move.method(self, *move.arguments)
 
     def _deliver_outside_event(self, index: int) -> None:
@@ -318,6 +329,7 @@ class _Search:
                 return self._replay(path, error)
             self._enqueue_save_faults(before, after, path)
             identity = after.identity(self._number)
+            # Visit a state again only if `retry_may_fail` now allows more moves than before.
             if identity in self._visited and self._visited[identity] >= after.retry_may_fail:
                 continue
             if len(states) >= after.bounds.max_states:

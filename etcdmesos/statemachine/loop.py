@@ -117,7 +117,8 @@ class Loop(Generic[M, R]):
 
         The core saves only what a step changes, which excludes the fields that `start` has set.
         """
-        model, commands = step.model, step.commands
+        model = step.model
+        commands = step.commands
         if not isinstance(model, Durable) or step.save is not None or model.save_at is not None:
             return step
         sends_commands = any(not isinstance(command, Exit) for command in commands)

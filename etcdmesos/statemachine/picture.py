@@ -86,7 +86,8 @@ def _automatic_section(definition: Definition) -> Iterable[str]:
         yield from ("After every event, these are tried in order until none applies.", "")
         yield from ("| from | to | conditions | actions | reason |", "|---|---|---|---|---|")
         for row in rows:
-            source, actions = _states(definition, row.source), _code(row.before)
+            source = _states(definition, row.source)
+            actions = _code(row.before)
             to = f"**{row.dest}**" if row.dest else "same state"
             yield f"| {source} | {to} | {_code(row.conditions)} | {actions} | {row.why} |"
         yield ""

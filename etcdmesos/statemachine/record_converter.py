@@ -104,7 +104,8 @@ def _array_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
 
     Unlike cattrs' default, it does not split a string into its characters.
     """
-    container, item_type = typing.get_origin(kind), typing.get_args(kind)[0]
+    container = typing.get_origin(kind)
+    item_type = typing.get_args(kind)[0]
     return lambda data, _: container(
         converter.structure(item, item_type) for item in _require_type(data, list)
     )
@@ -124,7 +125,8 @@ def _mapping_dumper(kind: Any, converter: Converter) -> Callable[[Any], Any]:
 
     JSON keys are strings, so a mapping with other keys is stored as a list of pairs.
     """
-    (key_type, value_type), dump = typing.get_args(kind), converter.unstructure
+    key_type, value_type = typing.get_args(kind)
+    dump = converter.unstructure
     container = dict if key_type is str else list
     return lambda value: container(
         (dump(k, key_type), dump(v, value_type)) for k, v in value.items()

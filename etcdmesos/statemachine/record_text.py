@@ -96,7 +96,8 @@ class RecordText:
         ValueError instead, because the next process must know that the key is in use.
         """
         for command in commands:
-            name, ordered = type(command).__name__, command.order_key is not None
+            name = type(command).__name__
+            ordered = command.order_key is not None
             if ordered and name not in self._commands:
                 raise ValueError(f"{name} has an order_key: add it to the store's `commands`")
             try:

@@ -98,7 +98,8 @@ def _unsupported_types(kind: Any, enclosing: tuple[Any, ...] = ()) -> Iterator[A
 
 def _component_types(kind: Any) -> Iterable[Any] | None:
     """Return the types that `kind` consists of, or None if `kind` itself is not supported."""
-    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    origin = typing.get_origin(kind)
+    arguments = typing.get_args(kind)
     if len(alternatives(kind)) > 1:
         # JSON does not say which alternative a value has, unless all of them are scalars.
         optional = len(arguments) == 2 and types.NoneType in arguments

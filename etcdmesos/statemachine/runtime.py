@@ -140,7 +140,8 @@ class BaseRuntime(Generic[M, R]):
         elif isinstance(request, DeleteRecord | PutRecordAside):
             self._erase(request)
         elif isinstance(request, Exit):
-            self._exit_status, self.exit_reason = request.status, request.reason
+            self._exit_status = request.status
+            self.exit_reason = request.reason
         elif (failure := self._ports.submit(request)) is not None:
             self._warn_once(f"no attached port handles {type(request).__name__}")
             self.post(failure)

@@ -46,8 +46,10 @@ class StoreView(Generic[R]):
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
         """Remember that the store holds `record`."""
-        self.known, self._uncertain = (record,), ()
-        self._must_read, self._erased = False, erased
+        self.known = (record,)
+        self._uncertain = ()
+        self._must_read = False
+        self._erased = erased
 
     def save(self, record: R) -> Generator[Save[R] | Read, Any, StoreError | None]:
         """Save `record`, and return the error if that fails."""

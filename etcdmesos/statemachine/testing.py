@@ -124,7 +124,8 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.dies_after_save = self.save_fails = False
-        self._save_failure, self._save_crash = FAILS, CRASHES_AFTER[0]
+        self._save_failure = FAILS
+        self._save_crash = CRASHES_AFTER[0]
         self._random_faults: RandomFaults | None = None
         self._may_settle_at = FEWEST_STEPS
         self._start()
@@ -193,7 +194,8 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """
         if not self._can_start_over or (seed, events) in self._passed_short_runs:
             return
-        random, steps = Random(seed), 0  # noqa: S311 - not a secret
+        random = Random(seed)  # noqa: S311 - not a secret
+        steps = 0
         while steps < SHORT_RUN_STEPS:
             self._random_faults = RandomFaults(random)
             self._random_walk(random, random.randint(5, 30), list(events))
@@ -262,10 +264,8 @@ class World(VirtualProcess, RuleBasedStateMachine):
         Many walks give timers and outside events a low weight, so that they seldom cut the job
         short.
         """
-        event_weight, timer_weight = (
-            random.choice((0.02, 0.2, 0.5)),
-            random.choice((0.02, 0.02, 1.0)),
-        )
+        event_weight = random.choice((0.02, 0.2, 0.5))
+        timer_weight = random.choice((0.02, 0.02, 1.0))
         for _ in range(steps):
             moves: dict[Callable[[], None], float] = {
                 **{partial(self._finish_command, command): 1 for command in self.under_way},
@@ -311,12 +311,14 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @rule(which=WHICH)
     def the_process_dies_after_a_save(self, which: int = 0) -> None:
         """Make the process crash after its next save, before the step's commands are sent."""
-        self.dies_after_save, self._save_crash = True, CRASHES_AFTER[which % len(CRASHES_AFTER)]
+        self.dies_after_save = True
+        self._save_crash = CRASHES_AFTER[which % len(CRASHES_AFTER)]
 
     @rule(which=WHICH)
     def a_save_fails(self, which: int = 0) -> None:
         """Make the next save fail or time out."""
-        self.save_fails, self._save_failure = True, ERRORS[which % len(ERRORS)]
+        self.save_fails = True
+        self._save_failure = ERRORS[which % len(ERRORS)]
 
     @precondition(lambda self: len(self._transcript) >= self._may_settle_at)
     @rule()

@@ -96,8 +96,11 @@ class VirtualProcess:
         """Set up a new subclass.  The arguments are those of `faulty_world`."""
         if make_environment is not None and not callable(make_environment):
             raise TypeError("each run needs a new environment: pass its class, not an instance")
-        cls.controller, cls.start, cls.settled = controller, start, settled
-        cls.answers, cls.make_environment = answers or {}, make_environment
+        cls.controller = controller
+        cls.start = start
+        cls.settled = settled
+        cls.answers = answers or {}
+        cls.make_environment = make_environment
         cls._coverage = Coverage.of(controller)
 
     @property
@@ -201,7 +204,8 @@ class VirtualProcess:
             )
             self._complete(command, response)
         else:
-            wanted, faults = FAILS if how == "failed" else REQUEST_LOST, self._faults_of(command)
+            wanted = FAILS if how == "failed" else REQUEST_LOST
+            faults = self._faults_of(command)
             self._inject(command, wanted if wanted in faults else faults[0])
 
     def _faults_of(self, command: Command) -> list[CallFault]:
@@ -260,13 +264,16 @@ class VirtualProcess:
 
         Raises Broken if the controller still considers the command to be in progress afterwards.
         """
-        sent_in, loop, event = self.forget(command), self.loop, None
+        sent_in = self.forget(command)
+        loop = self.loop
+        event = None
         for event in self.answer(command) if response is None else response:
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._deliver(event, command, sent_in)
         request = find(getattr(self.loop.model, "commands_asked", ()), command)
         if event and request and request.under_way and command not in self.under_way:
-            command_class, event_class = type(command).__name__, type(event).__name__
+            command_class = type(command).__name__
+            event_class = type(event).__name__
             advice = f"set `ends = {command_class}` in its class"
             if isinstance(command, event.ends):
                 advice = "fields with the same name must be equal"
@@ -313,7 +320,8 @@ class VirtualProcess:
         """Lose track of all commands in progress, as in a crash."""
         for command in self.under_way:
             self._lose_track(command)
-        self.under_way, self._responses = [], []
+        self.under_way = []
+        self._responses = []
 
     def _advance(self, now: float) -> None:
         """Set the clock.  Forget earlier failures, and lost commands that can no longer act."""
@@ -337,7 +345,8 @@ class VirtualProcess:
 
     def take(self, event: Event) -> None:
         """Process an event as the real runtime does."""
-        turn, response = self.loop.take(event, self.now), None
+        turn = self.loop.take(event, self.now)
+        response = None
         try:
             while True:
                 response = self.do(turn.send(response))
