@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from etcdmesos.cluster.membership.departure import LARGEST
+from etcdmesos.cluster.state.settings import LARGEST
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import planted, schedule, sweep
 from etcdmesos.simulation.faults import registered

@@ -80,7 +80,7 @@ def home_of(
     """Where the table has it so far, or the module with most of `names`, the nearest first; "" when
     there is none of them."""
     known = before.get(module, "")
-    while known in before:
+    while known in before and known not in there:  # a module may return to an old path
         known = before[known]
     if known in there:
         return known

@@ -9,7 +9,8 @@ from typing import Any
 
 from etcdmesos.change_log import controller as follower
 from etcdmesos.cluster import controller as cluster
-from etcdmesos.cluster.decisions import MEMBER, Machine
+from etcdmesos.cluster.decisions import Machine
+from etcdmesos.cluster.member_steps import MEMBER
 from etcdmesos.cluster.migration.decisions import MOVE
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore.decisions import RESTORE

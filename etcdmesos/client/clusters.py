@@ -14,7 +14,7 @@ from etcdmesos.client.admin import Client
 from etcdmesos.client.connection import Connection, addresses
 from etcdmesos.client.zookeeper import ZooKeeperSchedulers
 from etcdmesos.cluster.status.entry import phase_and_why
-from etcdmesos.cluster.tasks.launch import CLUSTER
+from etcdmesos.cluster.tasks.labels import CLUSTER
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import Labelled, LabelledFrameworks

@@ -11,7 +11,7 @@ from etcdmesos.certificates.contents import RENEWED_AFTER, RENEWED_EVERY, of_mem
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import (
     BadMessage,
     CertificateRequest,

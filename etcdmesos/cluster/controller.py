@@ -9,11 +9,20 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster import acknowledgements, certificates, connections, operator_tasks, volumes
+from etcdmesos.cluster import (
+    archive_record,
+    certificates,
+    connections,
+    offer_plan,
+    outcomes,
+    pause,
+    replies,
+    uninstall,
+    volumes,
+)
 from etcdmesos.cluster.backups import change_log, checks, drills, endings, schedule, survey
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
-from etcdmesos.cluster.closing import requests as closing_requests
 from etcdmesos.cluster.closing import stages as closing
 from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
@@ -23,7 +32,6 @@ from etcdmesos.cluster.health.space import keep_quota
 from etcdmesos.cluster.invariants.step import FENCED, check
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
-from etcdmesos.cluster.leftovers import release
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
 from etcdmesos.cluster.lost_record import plan as rebuild
 from etcdmesos.cluster.membership import (
@@ -38,21 +46,22 @@ from etcdmesos.cluster.membership import (
 from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.migration import adoption
 from etcdmesos.cluster.migration import stages as migration
-from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
+from etcdmesos.cluster.observe import copies, election, etcd, mesos, reports, store, tasks
 from etcdmesos.cluster.observe import expiry as expiry_reports
-from etcdmesos.cluster.placement import offers
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended
 from etcdmesos.cluster.queries.missing_data import is_looking
 from etcdmesos.cluster.queries.own_data import members_awaited
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.requests import handlers
 from etcdmesos.cluster.reseed import newer, quorum_watch, retention
 from etcdmesos.cluster.reseed import stages as reseeding
-from etcdmesos.cluster.restore import cancelling, rollback
+from etcdmesos.cluster.restore import observe as restore_results
+from etcdmesos.cluster.restore import rollback, starting
 from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
-from etcdmesos.cluster.rollout.running import follow
+from etcdmesos.cluster.rollout.undo import follow
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
@@ -195,15 +204,16 @@ def over_living(context: Context) -> bool:
 
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
-    *(adoption, migration),
-    *(closing, closing_requests),
-    *(expiry, expiry_reports),
-    *(probes, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
-    *(backup_retention, change_log, checks, copies, drills, endings, origin, retention, survey),
-    *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),
-    *(newer, reconcile, relaunch, reseeding, restoring, rollout, quorum_watch, schedule, rollback),
-    *(cancelling, leftover_orders, leftover_tasks, leftovers, rebuild, release),
-    *(acknowledgements, alarm, comparing, slow_leader, store, tasks, volumes),
+    *handlers.MODULES,
+    *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks),
+    *(bootstrap, expiry, log_checks, maintenance, reconcile, relaunch, slow_leader),
+    *(backup_retention, backups, change_log, checks, drills, endings, schedule, survey),
+    *(newer, quorum_watch, reseeding, retention),
+    *(restore_results, restoring, rollback, starting),
+    *(leftover_orders, leftover_tasks, leftovers, rebuild, volumes),
+    *(adoption, alarm, closing, comparing, defrag, migration, probes, rollout),
+    *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
+    *(stopping, uninstall),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -7,15 +7,12 @@ says in which stages that is allowed, which stage follows, and which actions rec
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import cache
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, TypeVar
 
 from attrs import Factory, evolve, frozen
 
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.statemachine.chart import Chart, Fired
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import Event
@@ -80,59 +77,4 @@ def decide(machine: Machine[Context], context: Context, decision: Decision) -> C
 # Nothing else changes the step of a member that is on record.
 
 
-MemberEvent = Literal[
-    "launched",
-    "started",
-    "restarted",
-    "seen_voting",
-    "seeded",
-    "removal_begun",
-    "removal_given_up",
-]
-
-
-def advance(member: Member, event: MemberEvent) -> Member:
-    """`member` after `event`.  Raises IllegalEvent when that cannot happen in its step."""
-    fired = MEMBER.fire(member.step.value, event, member)
-    return evolve(fired.context, step=Step(fired.state))
-
-
-def has_id(member: Member) -> bool:
-    """Its ID in etcd is known."""
-    return bool(member.id)
-
-
-def make_voter(member: Member) -> Member:
-    """It is a voter from now on."""
-    return evolve(member, role=Role.VOTER)
-
-
-MEMBER: Machine[Member] = Machine(
-    "member", conditions={"has_id": has_id}, actions={"make_voter": make_voter}
-)
-
-
 # When the cluster's chart refuses what an operator asks for, and why.
-
-
-REFUSE = "refuse"
-"""The action of transitions that refuse."""
-
-
-def refused_in(phase: str, request: type[OperatorAsked], *conditions: str) -> str:
-    """Why `request` is refused in `phase`, where these conditions of the chart hold; "" when the
-    chart allows it."""
-    why = _refusals(frozenset(conditions)).get((phase, event_name(request)))
-    return f"not now: the phase is {phase}, and {why}" if why else ""
-
-
-@cache
-def _refusals(holding: frozenset[str]) -> Mapping[tuple[str, str], str]:
-    """By state and trigger; of several transitions the first one counts."""
-    found: dict[tuple[str, str], str] = {}
-    for transition in read("cluster").transitions:
-        if holding.issuperset(transition.conditions):
-            for state in transition.source:
-                why = transition.why if REFUSE in transition.before else ""
-                found.setdefault((state, transition.trigger), why)
-    return found

@@ -10,13 +10,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.unknown import member_on, unread
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import NOWHERE, LeftVolume, Member, Record
+from etcdmesos.cluster.unknown_data import member_on, unread
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, claim_of, volume_id
 

@@ -12,8 +12,7 @@ from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.backups.source import shown
 from etcdmesos.certificates.contents import DAY, LIFETIME
-from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, RunMode, Settings
+from etcdmesos.cluster.state.settings import LARGEST, RESEED_TIMEOUT, RunMode, Settings
 from etcdmesos.config import syntax
 from etcdmesos.config.etcd_options import EtcdOptions, parse_options
 from etcdmesos.config.master import MasterConfig, zookeeper_url

@@ -28,7 +28,7 @@ from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.membership.departure import with_size_given
+from etcdmesos.cluster.membership.target_size import with_size_given
 from etcdmesos.cluster.queries.new_cluster import (
     awaits,
     empty_bootstrap_blocker,

@@ -12,7 +12,7 @@ from typing import Any, Self
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.tasks.launch import Labels
+from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import ListedMember, MemberList, addresses, from_elsewhere, is_local
 from etcdmesos.mesos.master_state import ListedFramework

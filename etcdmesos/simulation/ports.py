@@ -27,6 +27,7 @@ from etcdmesos.cluster.state.commands import (
     RemoveMember,
     StopWrites,
 )
+from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.events import (
     MemberDefragmented,
     MemberProbed,
@@ -35,7 +36,6 @@ from etcdmesos.cluster.state.events import (
     ProgressMade,
     WritesStopped,
 )
-from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, MemberHealth, MemberList
 from etcdmesos.simulation.etcd import EtcdClient
 from etcdmesos.simulation.etcd.world import Alarm

@@ -9,7 +9,8 @@ from typing import Any, get_args
 
 import pytest
 
-from etcdmesos.cluster.decisions import MEMBER, NONE, Decision, Machine, MemberEvent, advance
+from etcdmesos.cluster.decisions import NONE, Decision, Machine
+from etcdmesos.cluster.member_steps import MEMBER, MemberEvent, advance
 from etcdmesos.cluster.reseed import decisions as of_a_reseed
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore import decisions as of_a_restore

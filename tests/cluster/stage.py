@@ -18,20 +18,20 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
-from etcdmesos.cluster.membership import departure
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.release import dry_run_of_release
+from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
+from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.backups import BackupView
 from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings
-from etcdmesos.cluster.state.views import BackupView
-from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.findings import findings
-from etcdmesos.cluster.status.leftovers import dry_run_of_release
-from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
@@ -437,7 +437,7 @@ class Stage(
     def do_declare_dead(self, *names: str) -> None:
         """Asked over the admin interface, after a dry run."""
         assert self.model is not None
-        for line in departure.dry_run_of_declaring_dead(self.model, self.now, names)["lines"]:
+        for line in dry_run_of_declaring_dead(self.model, self.now, names)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.DeclareDeadAsked(number=1, members=names), " ".join(names))
 

@@ -8,9 +8,9 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.views import BackupRun
 from etcdmesos.protocol.orders import Sending, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up

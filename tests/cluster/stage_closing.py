@@ -20,14 +20,14 @@ from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.change_log.model import FollowerCommand, StoreSegment
-from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
+from etcdmesos.cluster.requests.close import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.codec import encode as encode_record
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.cluster.status.restore import of_a_restore
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.protocol.orders import Sending, encode
 from etcdmesos.statemachine.step import Command, Event

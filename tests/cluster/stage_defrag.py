@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.requests.defrag import dry_run_of_defrag
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.views import Defragmented
-from etcdmesos.cluster.status.progress import dry_run_of_defrag
 from etcdmesos.statemachine.step import Event
 
 MIB = 1024 * 1024

@@ -12,8 +12,8 @@ from etcdmesos.change_log.model import OpenLog, TailState
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.reseed import Continuation
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.state.views import Continuation
 from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up

@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.migration.stages import dry_run_of_move_out
+from etcdmesos.cluster.requests.move import dry_run_of_move_out
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.migration import command_line

@@ -5,12 +5,12 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
-from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up, make

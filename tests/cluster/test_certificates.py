@@ -8,10 +8,11 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.certificates.contents import DAY, members_name
-from etcdmesos.cluster.migration.stages import objection_to_move_out
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
-from etcdmesos.cluster.rollout.running import OTHER_FLAGS, outdated
+from etcdmesos.cluster.requests.move import objection_to_move_out
+from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.undo import OTHER_FLAGS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
 from etcdmesos.cluster.state.settings import RunMode, TlsSettings

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Branch
-from etcdmesos.cluster.cutover import BUMP
+from etcdmesos.cluster.queries.revisions import BUMP
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from tests.cluster import backed_up, make

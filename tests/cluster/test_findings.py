@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import backup_size_blocker
+from etcdmesos.cluster.state.elections import RISES, WINDOW, Terms
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import VolumeSettings
-from etcdmesos.cluster.state.views import RISES, WINDOW, Terms
 from etcdmesos.cluster.status.findings import BEHIND, FindingKind, findings
 from etcdmesos.etcd.members import UNKNOWN, Alarm
 from etcdmesos.mesos.tasks import TaskState

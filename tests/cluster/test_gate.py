@@ -9,7 +9,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.invariants.step import check
-from etcdmesos.cluster.membership.changes import forget
+from etcdmesos.cluster.membership.removal import forget
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety import acts, gate

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.record import Role, Step
-from etcdmesos.cluster.tasks.launch import PREFIX, Labels, labels_of
+from etcdmesos.cluster.tasks.labels import PREFIX, Labels, labels_of
 from tests.cluster import make
 
 MEMBER = make.member(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import advance
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.migration.members import as_listed, outsider
 from tests.cluster.stage_moving import listed
 

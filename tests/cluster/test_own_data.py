@@ -7,13 +7,13 @@ import base64
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.queries.launch_config import (
     current_launch_config,
     differences,
     needs_replacement,
 )
 from etcdmesos.cluster.queries.restart_config import resource_choices
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.state.commands import Launch, ReadMasterState
 from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead, TaskUpdated

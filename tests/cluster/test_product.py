@@ -19,9 +19,10 @@ from etcdmesos.change_log.model import FollowerCommand, TailState
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.reseed import Continuation
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash

@@ -13,7 +13,8 @@ from etcdmesos.cluster.backups.undo import earlier_restore
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.restore import RestoreDetails, SkippedBackup
-from etcdmesos.cluster.status.recovery import of_a_restore, reseed_stats, restore_stats
+from etcdmesos.cluster.status.reseed import reseed_stats
+from etcdmesos.cluster.status.restore import of_a_restore, restore_stats
 from etcdmesos.errors import RecordUnreadable
 from tests.cluster import make
 from tests.cluster.stage import Stage

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.tasks.launch import labels_of
+from etcdmesos.cluster.tasks.labels import labels_of
 from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask

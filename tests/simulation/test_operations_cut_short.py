@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from attrs import frozen
 
-from etcdmesos.cluster.rollout.running import UNDONE
+from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import LESS, MachineScheduled
 from etcdmesos.simulation.schedule import settle

@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.cluster.state.commands import VerifyBackup
-from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.cluster.status.restore import of_a_restore
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.world import World

@@ -14,10 +14,10 @@ import pytest
 from etcdmesos.adapters.admin.incidents import incidents
 from etcdmesos.cli.ctl.overview import overview
 from etcdmesos.cluster.health import availability
+from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import AcknowledgeAsked, RestartAsked, RolloutAsked
 from etcdmesos.cluster.status import v1
-from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation

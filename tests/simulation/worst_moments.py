@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.rollout.running import UNDONE
+from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import RemoveMember
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.executor_host import ExecutorHost

@@ -16,7 +16,7 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryKind, label_of
-from etcdmesos.cluster.status.recovery import result_of
+from etcdmesos.cluster.status.reseed import result_of
 from etcdmesos.units import duration, iso, iso_ms
 
 Event = Mapping[str, Any]

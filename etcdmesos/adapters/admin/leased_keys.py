@@ -25,13 +25,13 @@ from etcdmesos.backups.keys import Entry, names_of
 from etcdmesos.backups.leases import describe, leased_changes
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.restore.permission import failure_of, source_of
 from etcdmesos.cluster.restore.rollback import backup_check
 from etcdmesos.cluster.restore.users import present_users
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.users import Users
 

@@ -13,7 +13,7 @@ from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, operator_n
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import Missing, Sandboxes
 from etcdmesos.cluster.queries.members import external_members
-from etcdmesos.cluster.status.v1 import written_by
+from etcdmesos.cluster.status.member_logs import written_by
 from etcdmesos.mesos.master_state import sandbox_of
 
 FILES = {"executor": "stderr", "etcd": "etcd.log"}

@@ -1,7 +1,7 @@
 """What the operator can ask for: under which name, with what, and what that would lead to.
 
 Another row here is another path, under / and under /v1/operations, and stands in the OpenAPI
-document.  What it means is for `etcdmesos.cluster.observe.operator`.
+document.  What it means is for `etcdmesos.cluster.requests`.
 """
 
 from __future__ import annotations
@@ -17,9 +17,14 @@ from attrs import NOTHING, Attribute, fields, frozen, resolve_types
 
 from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
-from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
-from etcdmesos.cluster.membership import departure
-from etcdmesos.cluster.migration.stages import dry_run_of_move_out
+from etcdmesos.cluster.requests.close import dry_run_of_close, dry_run_of_reopen
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
+from etcdmesos.cluster.requests.move import dry_run_of_move_out
+from etcdmesos.cluster.requests.release import dry_run_of_release
+from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
+from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
+from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
     AcknowledgeAsked,
@@ -49,11 +54,6 @@ from etcdmesos.cluster.state.events import (
     UninstallAsked,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed as reseed_dry_run
-from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
-from etcdmesos.cluster.status.leftovers import dry_run_of_release
-from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
-from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
 
@@ -264,9 +264,7 @@ OPERATIONS = (
         asks=DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
         about={"members": "their names"},
-        dry_run=lambda model, now, told: departure.dry_run_of_declaring_dead(
-            model, now, told["members"]
-        ),
+        dry_run=lambda model, now, told: dry_run_of_declaring_dead(model, now, told["members"]),
     ),
     Operation(
         name="release",

@@ -1,6 +1,6 @@
 """What the operator asks for by POST: who may, how, and which event it is.
 
-What comes of it is for `etcdmesos.cluster.observe.operator`.
+What comes of it is for `etcdmesos.cluster.requests`.
 """
 
 from __future__ import annotations

@@ -31,13 +31,13 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.server import Json, Page, Text
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cluster.membership import departure
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
+from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
+from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import listed
-from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
-from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status.entry import text_with_count
-from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.holder import admin_of
@@ -310,7 +310,7 @@ def _dry_runs(snapshot: Snapshot) -> list[Route]:
 
     def declare_dead(request: Request) -> Response:
         names = request.query_params.getlist("member")
-        return Json(departure.dry_run_of_declaring_dead(*snapshot(), names))
+        return Json(dry_run_of_declaring_dead(*snapshot(), names))
 
     def defrag(_: Request) -> Response:
         return Json(defrag_dry_run(*snapshot()))

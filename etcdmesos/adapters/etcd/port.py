@@ -41,6 +41,7 @@ from etcdmesos.cluster.state.commands import (
     StopWrites,
     ToMember,
 )
+from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.events import (
     MemberDefragmented,
     MemberProbed,
@@ -50,7 +51,6 @@ from etcdmesos.cluster.state.events import (
     ProgressMade,
     WritesStopped,
 )
-from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.members import Fsyncs
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event

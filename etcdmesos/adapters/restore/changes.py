@@ -18,7 +18,7 @@ from etcdmesos.backups.log import Log, LogBroken
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
 from etcdmesos.cluster.state.events import ChangesFound, ChangesPublished
-from etcdmesos.cluster.state.views import Continuation
+from etcdmesos.cluster.state.reseed import Continuation
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event

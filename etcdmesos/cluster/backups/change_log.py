@@ -8,13 +8,14 @@ from etcdmesos.backups.history import Window
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.change_log.controller import controller
 from etcdmesos.change_log.model import RequestBackup, Situation, Watched
-from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
+from etcdmesos.cluster.backups.before_changes import ask_for_backup
+from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.corruption.suspect_log import plan_marks
-from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member

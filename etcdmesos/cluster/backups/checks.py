@@ -11,8 +11,9 @@ from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
 from etcdmesos.backups.restorable import Fault, in_turn, lacks
 from etcdmesos.backups.source import NO_WHOLE
 from etcdmesos.change_log.model import OpenLog
+from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
-from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
+from etcdmesos.cluster.backups.member_choice import chosen, size_of
 from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups

@@ -11,15 +11,16 @@ from attrs import evolve
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest, generation_in
 from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
+from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
-from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
+from etcdmesos.cluster.backups.member_choice import AVOIDED
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
 from etcdmesos.cluster.queries.copies import current_backups, drills, installation
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.backups import DrillView
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
 from etcdmesos.cluster.state.events import BackupDrilled, CommandDone
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.views import DrillView
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 

@@ -7,13 +7,13 @@ from etcdmesos.backups.manifest import Branch, Manifest
 from etcdmesos.cluster.backups.undo import earlier_restore
 from etcdmesos.cluster.queries.known_backups import ancestor, lineage_backups, restored_backup
 from etcdmesos.cluster.queries.protections import in_force
+from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.protections import to_manifest
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.target_notes import notes_of
-from etcdmesos.cluster.state.views import BackupRun
 
 
 def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSettings) -> Manifest:

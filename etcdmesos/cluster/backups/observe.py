@@ -5,21 +5,19 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_of
-from etcdmesos.backups.purpose import MANUAL
 from etcdmesos.cluster.backups.checks import look_again_soon, note_catalogue, note_new_backup
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import awaits_undo, fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
-from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.copies import base_backups
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.backups import BackupRun, BackupStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.target_notes import notes_of
-from etcdmesos.cluster.state.views import BackupRun, BackupStage
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import BackupReport, BadMessage, Sending
 from etcdmesos.statemachine.context import event_of
@@ -190,34 +188,3 @@ def _is_older(report: BackupReport, than: BackupReport | None) -> bool:
 
 
 # The operator
-
-
-def take_backup_asked(context: Context) -> Context:
-    """Take a backup now."""
-    return _back_up(context, before_restore=False)
-
-
-def take_restore_keys(context: Context) -> Context:
-    """Take the backup that undoes a restore of some keys.  Every request appears in the history."""
-    event = event_of(context, e.RestoreKeysAsked)
-    if event.result:
-        return accepted(context, "the restore has ended")
-    if event.without_backup:
-        return accepted(context, "the restore begins without a backup")
-    return _back_up(context, before_restore=True)
-
-
-def _back_up(context: Context, *, before_restore: bool) -> Context:
-    settings, view = context.model.settings.backups, context.model.backups
-    if settings is None:
-        return refused(context, "this scheduler takes no backups: start it with -backup-url")
-    if refusal := not_now(context):
-        return refused(context, refusal)
-    if view.run is not None and not view.run.of_leftover:
-        return accepted(context, f"a backup of {view.run.member} is in progress")
-    look_at = min(view.look_at, context.now)
-    asked = evolve(view, asked=True, reason=MANUAL, before_restore=before_restore, look_at=look_at)
-    when = "as soon as a member is available"
-    if context.model.phase == "recovering":
-        when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
-    return accepted(context.update(backups=asked), f"a backup will start {when}")

@@ -10,20 +10,16 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.backups.listed import note_target
 from etcdmesos.cluster.backups.manifest import manifest_of
+from etcdmesos.cluster.backups.member_choice import AVOIDED, chosen, minimum_revision, size_of
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
-from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
-from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.busy_members import defragmenting, is_loading
-from etcdmesos.cluster.queries.copies import current_backups
-from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import in_force
-from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.backups import BackupRun, BackupStage, Survivor
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     PrepareUpload,
@@ -34,65 +30,14 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.views import BackupRun, BackupStage, Survivor
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.etcd.errors import lacks_access
 from etcdmesos.etcd.users import Users
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.orders import Kept, SavedSnapshot, Sending
+from etcdmesos.protocol.orders import Sending
 from etcdmesos.statemachine.asking import doubling
 
 # The choice of the member that a backup is taken of.
-
-
-AVOIDED = 86400.0
-"""Seconds for which others are preferred to a member that could not send a backup: its agent may
-be the only one that lacks a way to the target, or room."""
-
-
-def chosen(model: Model, state: Assessment, now: float) -> Member | None:
-    """A healthy voter that has everything that clients may have seen; None if there is none now.
-
-    Preferred is one that has not failed of late, or longest ago; then a follower, as the leader has
-    more to do; then the one with the newest revision.
-    """
-    if not state.serving:
-        return None
-    corrupt = {alarm.member_id for alarm in state.alarms if alarm.kind == CORRUPT}
-    fresh = [
-        member
-        for member in model.record.members
-        if member.name in state.agreeing
-        and member.outside is None  # external members have no executor
-        and member.id not in corrupt
-        and not suspected(model, member)
-        and not defragmenting(model, member)
-        and not is_loading(model, member)  # its executor has yet to see it serve
-        and revision_of(model, member) >= _floor(model, state)
-    ]
-
-    def merits(member: Member) -> tuple[float, bool, int]:
-        avoided_until = max(now, model.backups.avoided.get(member.name, now))
-        return -avoided_until, member.id != state.leader, revision_of(model, member)
-
-    return max(fresh, key=merits, default=None)
-
-
-def _floor(model: Model, state: Assessment) -> int:
-    """The revision that a backup must have.  A corrupt member may have reported one that the
-    cluster never had; that shows when all other voters serve and are below it."""
-    floor = published(model)
-    intact = [member for member in voters(model.record) if not member.corrupt]
-    compared = model.comparison.cluster_id == model.record.cluster_id
-    if compared and all(member.name in state.agreeing for member in intact):
-        return min(floor, max((revision_of(model, member) for member in intact), default=floor))
-    return floor
-
-
-def size_of(model: Model, member: Member) -> int:
-    """The approximate size of its snapshot, in bytes."""
-    latest = model.view(member.name).latest
-    return 0 if latest is None else latest.db_size
 
 
 USERS_TIMEOUT = 2.0
@@ -169,7 +114,7 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
         return context.wake_by(view.opened_at + NAMES_APART)
     if view.survivor is not None:
-        return _begin_with(context, view.survivor, settings)
+        return begin_backup(context, view.survivor, settings)
     if view.refused_at is not None and (model.progress.made_at or 0.0) <= view.refused_at:
         return context  # the next successful write brings a valid token
     member = chosen(model, assess(model, context.now), context.now)
@@ -185,7 +130,7 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     run = BackupRun(
         member=member.name,
         task_id=member.tasks[-1].id,
-        floor=_floor(model, assess(model, context.now)),
+        floor=minimum_revision(model, assess(model, context.now)),
         ends_at=context.now + settings.limit_of(size),
         second=view.refused_at is not None,
         data_hash=agreed_since(model, member, since),
@@ -207,7 +152,7 @@ def _wanted_since(context: Context, since: float | None) -> Context:
     return context if same else context.update(backups=evolve(view, wanted_since=since))
 
 
-def _begin_with(context: Context, survivor: Survivor, settings: BackupSettings) -> Context:
+def begin_backup(context: Context, survivor: Survivor, settings: BackupSettings) -> Context:
     """Begin to send a survivor's snapshot.  It is a file, so the cluster need not serve."""
     context = context.update(backups=evolve(context.model.backups, survivor=None))
     run = BackupRun(
@@ -393,104 +338,6 @@ def _call_off(context: Context, run: BackupRun) -> Context:
 # that it starts from is a file by then, and is sent while the new cluster starts.
 
 
-FRESH = 600.0
-"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old."""
-PATIENCE = 60.0
-"""Seconds that a removal waits for a backup (etcd-operator: one minute)."""
-
-
-def wait_for_backup(
-    context: Context, member: Member, state: Assessment, reason: str = purpose.BEFORE_REMOVAL
-) -> tuple[Context, bool]:
-    """Whether the removal of `member`, which may be alive, has to wait for a backup; if so, one is
-    requested."""
-    model, view = context.model, context.model.backups
-    if not _to_be_had(model, state, context.now) or _is_fresh(model, context.now):
-        return context, False
-    if view.preceding is None or view.preceding[0] != member.name:
-        view = evolve(view, preceding=(member.name, context.now), asked=True, reason=reason)
-        context = context.update(backups=view)
-    assert view.preceding is not None
-    until = view.preceding[1] + PATIENCE
-    return (context, False) if context.now >= until else (context.wake_by(until), True)
-
-
-def backed_up(model: Model, now: float) -> bool:
-    """Whether a healthy member may be stopped: there is a recent backup, or none are taken."""
-    view = model.backups
-    if model.settings.backups is None or _is_fresh(model, now):
-        return True
-    # One that took longer than FRESH counts from its end, or a rollout would wait for ever.
-    ours = view.last is not None and view.last.cluster_id == model.record.cluster_id
-    return ours and view.last_ended is not None and now - view.last_ended <= FRESH
-
-
-def ask_for_backup(context: Context, reason: str) -> Context:
-    """Have one taken soon; after a failure that happens by itself."""
-    view = context.model.backups
-    if view.asked or view.failures or (view.run is not None and not view.run.of_leftover):
-        return context
-    return context.update(backups=evolve(view, asked=True, reason=reason))
-
-
-def backup_awaited(model: Model, now: float) -> Reason | None:
-    """The reason that says that a removal waits for a backup; None if none does."""
-    waiting = model.backups.preceding
-    if waiting is None or now >= waiting[1] + PATIENCE:
-        return None
-    return Reason(Code.WAITING_FOR_BACKUP, member=waiting[0])
-
-
-def wait_no_more(context: Context) -> Context:
-    """Note that no removal is due, so that the next one waits again."""
-    view = context.model.backups
-    return (
-        context if view.preceding is None else context.update(backups=evolve(view, preceding=None))
-    )
-
-
-def _to_be_had(model: Model, state: Assessment, now: float) -> bool:
-    """Whether a backup can be expected: the target answers, the last one did not fail, and a member
-    can give one."""
-    view = model.backups
-    answers = model.settings.backups is not None and view.catalogue is not None
-    return answers and not view.failures and chosen(model, state, now) is not None
-
-
-def _is_fresh(model: Model, now: float) -> bool:
-    """Whether there is a recent backup of this cluster."""
-    view, cluster_id = model.backups, model.record.cluster_id
-    begun = view.last_begun
-    if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
-        return now - begun <= FRESH
-    made = next(iter(current_backups(model)), None)
-    # Its time is from another host's clock: one far in the future is not trusted.
-    return made is not None and abs(model.unix_time(now) - made.taken_at) <= FRESH
-
-
-def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:
-    """Have the snapshot that a new cluster starts from sent as a backup, as soon as possible.
-    Nothing waits for that: the file stays, and the new cluster is backed up at once anyway."""
-    model, view = context.model, context.model.backups
-    if model.settings.backups is None or _has(model, taken.sha256):
-        return context
-    return context.update(backups=evolve(view, survivor=_survivor(model, member, taken, term)))
-
-
-def send_undo(
-    context: Context, member: Member, taken: SavedSnapshot, term: int, *, committed: bool
-) -> Context:
-    """Start to upload the snapshot of a member that was stopped for a rollback."""
-    model = context.model
-    view = model.backups
-    if model.settings.backups is None or view.run is not None:
-        return context
-    if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
-        return context.wake_by(view.opened_at + NAMES_APART)
-    stopped = evolve(_survivor(model, member, taken, term), leftover=not committed, undo=True)
-    return _begin_with(context, stopped, model.settings.backups)
-
-
 def awaits_undo(model: Model) -> bool:
     """Return whether a rollback waits for the backup in progress."""
     reseed = model.record.reseed
@@ -498,22 +345,3 @@ def awaits_undo(model: Model) -> bool:
     if reseed is None or run is None:
         return False
     return reseed.undo_pending and run.is_undo and run.member == reseed.seed
-
-
-def _survivor(model: Model, member: Member, taken: SavedSnapshot, term: int) -> Survivor:
-    return Survivor(
-        member=member.name,
-        task_id=member.tasks[-1].id,
-        kept=Kept(path=taken.path, sha256=taken.sha256, revision=taken.revision, term=term),
-        size=taken.size,
-        cluster_id=model.record.cluster_id,
-        generation=model.record.generation,
-    )
-
-
-def _has(model: Model, sha256: str) -> bool:
-    """Whether that snapshot has been sent, or is being sent."""
-    view = model.backups
-    under_way = view.run.survivor if view.run is not None else None
-    counted = view.last is not None and view.last.sha256 == sha256
-    return counted or (under_way is not None and under_way.kept.sha256 == sha256)

@@ -5,9 +5,8 @@ from __future__ import annotations
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.state.closure import Closure, ClosureStage
+from etcdmesos.cluster.state.closure import ClosingView, Closure, ClosureStage
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.views import ClosingView
 from etcdmesos.statemachine.context import event_of
 
 

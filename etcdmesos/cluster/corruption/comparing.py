@@ -12,15 +12,15 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_from
-from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.queries.busy_members import copy_seconds, defragmenting
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import quorum, voters
+from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
+from etcdmesos.cluster.state.corruption import ComparisonView, Omission
 from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import ComparisonView, Omission
 from etcdmesos.etcd.hashes import Comparison, DataHash, compare
 from etcdmesos.protocol.orders import COPIED
 from etcdmesos.statemachine.asking import doubling

@@ -11,19 +11,19 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.membership.absence import missed_anew
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
+from etcdmesos.cluster.state.backups import BackupStage
 from etcdmesos.cluster.state.commands import Command, Defragment, DisarmAlarm
-from etcdmesos.cluster.state.events import CommandDone, DefragAsked, MemberDefragmented
+from etcdmesos.cluster.state.defrag import DefragRun
+from etcdmesos.cluster.state.events import CommandDone, MemberDefragmented
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.views import BackupStage, DefragRun
 from etcdmesos.statemachine.context import event_of
 
 BY_ITSELF_AGAIN = 600.0
@@ -175,19 +175,6 @@ def take_defrag_outcome(context: Context, command: Command) -> Context:
     return _over(
         context, run, Reason(Code.DEFRAG_FAILED, member=command.member, said=said), failed=True
     )
-
-
-def objection_to_defrag(model: Model, now: float) -> str:
-    """Why the operator can't have space freed now; "" when he can."""
-    if model.defrag is not None and model.defrag.under_way and model.defrag.early:
-        return "not now: -auto-defrag is defragmenting members; try again when it has finished"
-    if (under_way := doing(model)) is not None:
-        return str(under_way)
-    if refused := refused_in(model.phase, DefragAsked):
-        return refused
-    if (why_not := gate.blocker(model, DefragmentMember(), now)) is not None:
-        return f"not now: {why_not}; members do not answer during defragmentation"
-    return ""
 
 
 def doing(model: Model) -> Reason | None:

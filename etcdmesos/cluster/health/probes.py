@@ -6,7 +6,7 @@ from etcdmesos.cluster.queries.health import ELECTION_SECONDS, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
 from etcdmesos.cluster.queries.quorum import tolerated, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
-from etcdmesos.cluster.state.model import Context, MemberView, Model, without
+from etcdmesos.cluster.state.model import Context, MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.mesos.tasks import TaskState
@@ -142,9 +142,3 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
     if member and TaskState.RUNNING not in states:
         return settings.probe_interval_joining
     return settings.probe_interval_settling
-
-
-def missed_anew(context: Context, name: str) -> Context:
-    """Reset the absence timer of the member `name`, which may answer from now on."""
-    since = context.model.apart_since
-    return context.update(apart_since=without(since, name)) if name in since else context

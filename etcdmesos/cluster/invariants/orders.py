@@ -5,19 +5,16 @@ Written from the invariants of the charts, not from the plans that they check.
 
 from __future__ import annotations
 
-from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.backups.retention import GENERATIONS_KEPT
+from etcdmesos.cluster.invariants.restore import check_order
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.state.commands import DeleteBackup, Launch, SendMessage
+from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import ChangeKind, Member, Origin, Record, Role
+from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
-from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
@@ -43,134 +40,9 @@ from etcdmesos.statemachine.step import Step
 # Part of the second line of defence in `step.py`.
 
 
-def check_backups(step: Step[Model, Record]) -> None:
-    """Raises InvariantBroken when something of `step` must not be let out."""
-    for command in step.commands:
-        if isinstance(command, DeleteBackup):
-            _check_deletion(step.model, command.name)
-        elif isinstance(command, SendMessage):
-            order = orders.decode(command.data)
-            if isinstance(order, Backup | CancelBackup):
-                _check_order(step.model, order)
-
-
-def _check_deletion(model: Model, name: str) -> None:
-    catalogue, record = model.backups.catalogue, model.record
-    if origin_in(name) != origin_of(record.framework_id):
-        raise InvariantBroken("another framework's backup would be deleted")
-    listed = () if catalogue is None else catalogue.backups
-    ours = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]
-    newest = next((backup for backup in ours if not backup.leftover), None)
-    if newest is None:
-        raise InvariantBroken("a backup would be deleted before a newer one was verified")
-    if name == newest.name:
-        raise InvariantBroken("the newest backup would be deleted")
-    if active_restore(model) is not None or model.phase == "reseeding":
-        raise InvariantBroken("a backup would be deleted during a reseed or restore")
-    if any(name == restored.before for restored in record.restores):
-        raise InvariantBroken("the backup that undoes a restore would be deleted")
-    doomed = next((one for one in ours if one.name == name), None)
-    if doomed is None:
-        return  # it was never finished
-    later = {one.generation for one in ours if one.generation > doomed.generation}
-    rest = (one for one in ours if one != doomed and one.leftover == doomed.leftover)
-    same = (one for one in rest if one.generation == doomed.generation)
-    if len(later) < GENERATIONS_KEPT and all(one.revision < doomed.revision for one in same):
-        raise InvariantBroken("the last backup before a reseed or restore would be deleted")
-
-
-def _check_order(model: Model, order: Backup | CancelBackup) -> None:
-    if order.epoch != model.record.epoch or model.record.holder(order.task_id) is None:
-        raise InvariantBroken(
-            "a command names a task that is not in the record, or the wrong epoch"
-        )
-    if model.settings.backups is None and model.record.leftover_of(order.task_id) is not None:
-        return  # a copy into its own sandbox
-    run = model.backups.run
-    if isinstance(order, Backup) and (run is None or run.name != order.name):
-        raise InvariantBroken("two backups would run at the same time")
-
-
 # Invariants of restoring, written from invariants 5 and 9 and not from the planner.
 #
 # Part of the second line of defence in `step.py`.
-
-
-def check_restore(before: Model, step: Step[Model, Record]) -> None:
-    """Raises InvariantBroken, quoting the invariant, when `step` must not be let out."""
-    launched = [
-        task for command in step.commands if isinstance(command, Launch) for task in command.tasks
-    ]
-    for task in launched:
-        owner = step.model.record.owner(task.id)
-        if owner is not None:
-            _check_launch(step.model.record, owner, MemberSpec.from_json(task.data))
-    if before.store.loaded:
-        _check_beginning(before.record, step.model)
-
-
-def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
-    """New members of a cluster that has served, or is to be restored, come from a backup; others go
-    on from their own data."""
-    restore = record.restore
-    if spec.data_from:
-        if restore is not None and restore.stage not in (RestoreStage.FAILED, RestoreStage.SEEDING):
-            raise InvariantBroken("a member would restart with its data during a restore")
-        return
-    if restore is None:
-        if member.initial_state == "new" and record.served:
-            raise InvariantBroken(
-                "a cluster that has served would be bootstrapped again without data"
-            )
-        expected = record.starts_from is not Origin.EMPTY or record.unended_backups
-        if member.initial_state == "new" and expected:
-            raise InvariantBroken("an empty cluster would replace the expected cluster")
-        return
-    if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
-        raise InvariantBroken("a restore must be saved first, and must launch only one member")
-    if not spec.restores or (spec.generation, member.generation) != (restore.generation,) * 2:
-        raise InvariantBroken("a member would be launched empty instead of from the backup")
-
-
-def _check_beginning(before: Record, model: Model) -> None:
-    """The moment at which a restore is recorded: nobody can be alive who has more."""
-    record = model.record
-    if record.restore is None:
-        return
-    if before.restore is None or before.restore.stage is RestoreStage.FAILED:
-        alive = [m.name for m in record.lost_members if m.tasks and not model.ended(m)]
-        if record.restore.stage is not RestoreStage.FAILED and (
-            alive or before.epoch != record.epoch
-        ):
-            raise InvariantBroken(
-                f"a restore would start while {', '.join(alive) or 'others'} may be alive"
-            )
-    generation = record.restore.generation
-    if generation and generation <= record.generation:
-        raise InvariantBroken("a restore attempt would not use a new generation")
-
-
-def check_order(model: Model, restore: Restore, order: ReseedOrder) -> None:
-    """Raises InvariantBroken when an order to the member that is restored must not be let out."""
-    record = model.record
-    if (order.epoch, order.generation) != (record.epoch, restore.generation):
-        raise InvariantBroken("a command does not match the record's epoch and generation")
-    if record.owner(order.task_id) is None:
-        raise InvariantBroken("a command names a task that is not in the record")
-    if not _in_its_stage(restore, order):
-        raise InvariantBroken("a command does not match the restore's stage or backup")
-    if isinstance(order, Seed) and order.token != record.token_of(restore.generation):
-        raise InvariantBroken("a seed member would use the wrong token for its generation")
-
-
-def _in_its_stage(restore: Restore, order: Order) -> bool:
-    point = restore.point
-    if point is None:
-        return False
-    if isinstance(order, FetchBackup):
-        return restore.stage is RestoreStage.FETCHING and order.sha256 == point.sha256
-    seeding = isinstance(order, Seed) and order.snapshot_sha256 == point.sha256
-    return restore.stage is RestoreStage.SEEDING and seeding
 
 
 # Invariants 5, 7 and 8 for the orders of one step, written from them and not from the planner.

@@ -5,7 +5,9 @@ A second line of defence, written from docs/internals/invariants.md and not from
 
 from __future__ import annotations
 
-from etcdmesos.cluster.invariants.orders import check_backups, check_orders, check_restore
+from etcdmesos.cluster.invariants.backups import check_backups
+from etcdmesos.cluster.invariants.orders import check_orders
+from etcdmesos.cluster.invariants.restore import check_restore
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.expiry import certificate_report
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves

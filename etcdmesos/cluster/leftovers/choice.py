@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of, parts_of
-from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.leftovers.known import returned
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model

@@ -10,7 +10,7 @@ from etcdmesos.cluster.leftovers.known import with_view
 from etcdmesos.cluster.queries.leftovers import snapshot_of, view_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import COPIED, BackupKept, Kept, Means, Sending, UploadTarget
 
 FILE = "leftover.db"

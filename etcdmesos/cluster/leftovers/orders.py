@@ -14,7 +14,7 @@ from etcdmesos.cluster.safety.acts import HoldLeftover, StopTask
 from etcdmesos.cluster.state.events import ExecutorSaid
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import event_of

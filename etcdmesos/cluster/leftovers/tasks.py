@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import returned, with_view
-from etcdmesos.cluster.observe.missing_data import note_missed
+from etcdmesos.cluster.missing_data import note_missed
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.addresses import found_by_name_only

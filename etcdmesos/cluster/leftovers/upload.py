@@ -7,9 +7,9 @@ from attrs import evolve
 from etcdmesos.cluster.leftovers.known import with_view
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.leftovers import hold_report, snapshot_of, view_of
+from etcdmesos.cluster.state.backups import Survivor
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.state.views import Survivor
 from etcdmesos.protocol.orders import Kept
 from etcdmesos.statemachine.asking import doubling
 

@@ -6,10 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.leftovers.unknown import ended_task, member_on
 from etcdmesos.cluster.lost_record.choice import reports
 from etcdmesos.cluster.lost_record.remains import Remains, possible_copies, recorded_task
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.migration.decisions import named
 from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
@@ -35,7 +34,8 @@ from etcdmesos.cluster.state.record import (
     number_of,
 )
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.tasks.launch import Labels
+from etcdmesos.cluster.tasks.labels import Labels
+from etcdmesos.cluster.unknown_data import ended_task, member_on
 from etcdmesos.etcd.members import ListedMember, MemberList, addresses, bracketed, place_of
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.mesos.offers import Offer

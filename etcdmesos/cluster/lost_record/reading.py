@@ -15,7 +15,7 @@ from etcdmesos.cluster.lost_record.remains import Remains, possible_copies
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, view_of
 from etcdmesos.cluster.state.model import QUESTIONS, Context, Questioned, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy
 

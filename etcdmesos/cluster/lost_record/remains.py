@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.leftovers.unknown import ended_task, member_on, unread
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, reads_copies
 from etcdmesos.cluster.queries.stale_record import member_name
@@ -18,7 +17,8 @@ from etcdmesos.cluster.state.record import (
     RecordedTask,
     number_of,
 )
-from etcdmesos.cluster.tasks.launch import Labels
+from etcdmesos.cluster.tasks.labels import Labels
+from etcdmesos.cluster.unknown_data import ended_task, member_on, unread
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN

@@ -16,7 +16,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.connections import read_state
-from etcdmesos.cluster.decisions import advance
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
@@ -30,11 +30,11 @@ from etcdmesos.cluster.safety.acts import BootstrapEmpty
 from etcdmesos.cluster.safety.origin import wait_for_target
 from etcdmesos.cluster.state.commands import Command, Launch
 from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.state.elections import Terms
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import AgentFailures, Failure, Place
 from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.restore import RestoreStage
-from etcdmesos.cluster.state.views import Terms
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.mesos.resources import sums, volume_id

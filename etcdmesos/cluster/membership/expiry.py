@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership.relaunch import end_task
+from etcdmesos.cluster.membership.planned_restart import end_task
 from etcdmesos.cluster.queries.expiry import answers, expired_at, expired_voters
 from etcdmesos.cluster.queries.members import refuses_status
 from etcdmesos.cluster.queries.quorum import voters

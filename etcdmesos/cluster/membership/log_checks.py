@@ -15,7 +15,7 @@ from etcdmesos.cluster.queries.versions import (
 )
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store
 from etcdmesos.statemachine.context import changed
 

@@ -10,19 +10,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.schedule import wait_for_backup, wait_no_more
+from etcdmesos.cluster.backups.before_changes import wait_for_backup, wait_no_more
 from etcdmesos.cluster.corruption.comparing import compare_before_adding
-from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.membership.changes import ask_for_the_list, ask_to_add, finish, forget
-from etcdmesos.cluster.membership.departure import hand_over_first
-from etcdmesos.cluster.membership.relaunch import end_task, next_to_end
-from etcdmesos.cluster.membership.replacement import (
-    Blocked,
-    Repair,
-    lacks_member,
-    next_change,
-    vanished,
-)
+from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.membership.changes import ask_for_the_list, ask_to_add, finish
+from etcdmesos.cluster.membership.leader_transfer import hand_over_first
+from etcdmesos.cluster.membership.next_change import Blocked, lacks_member, next_change
+from etcdmesos.cluster.membership.planned_restart import end_task, next_to_end
+from etcdmesos.cluster.membership.removal import forget
+from etcdmesos.cluster.membership.replacement import Repair, vanished
 from etcdmesos.cluster.migration.members import outsider
 from etcdmesos.cluster.queries.health import (
     Assessment,

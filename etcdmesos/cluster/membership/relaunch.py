@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from attrs import evolve
 
-from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.probes import missed_anew
+from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.membership.absence import missed_anew
+from etcdmesos.cluster.membership.planned_restart import renewed
 from etcdmesos.cluster.membership.record_check import check_record, checking_until
 from etcdmesos.cluster.membership.restartable import (
     Restartable,
@@ -18,9 +16,9 @@ from etcdmesos.cluster.membership.restartable import (
     restart_at,
     to_restart,
 )
-from etcdmesos.cluster.observe.missing_data import note_turned_up
+from etcdmesos.cluster.missing_data import note_turned_up
 from etcdmesos.cluster.placement.places import of_its_machine, own_shortage
-from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY,
     current_launch_config,
@@ -32,67 +30,20 @@ from etcdmesos.cluster.queries.own_data import start_blocked_until, written_off
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
 from etcdmesos.cluster.queries.restart_config import image_for, resource_choices, restart_requested
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.queries.tls_mode import with_restart_tls
-from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, RestartView, without
 from etcdmesos.cluster.state.placement import Place
-from etcdmesos.cluster.state.record import Member, Record, Step
+from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import server_task, with_task
-from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.statemachine.asking import doubling
 
 # Restarting a healthy member on its data, in a new task with the present flags.
 #
 # Only the end of the old task is decided here: `own_data` and `restart` launch the new one, as for
 # every member that ended.
-
-
-def objection_to_restart(record: Record, member: Member) -> str:
-    """Why `member` can't be restarted; "" when it can be."""
-    if member.outside is not None:
-        return f"{member.name} is an external member: restart it on its own machine"
-    size = len(voters(record))
-    if not has_quorum(size - 1, size):
-        return (
-            f"while {member.name} restarts, the remaining members would have no quorum: use "
-            f"etcd-mesos-ctl replace {member.name}, which adds another member first"
-        )
-    if not member.sandbox:
-        return (
-            f"the location of {member.name}'s data is unknown: use etcd-mesos-ctl replace "
-            f"{member.name}"
-        )
-    return ""
-
-
-def next_to_end(model: Model, state: Assessment, now: float) -> Member | None:
-    """The next member to restart, the leader last; None when none is due yet."""
-    record = model.record
-    wanted = [m for m in voters(record) if m.renewal and not objection_to_restart(record, m)]
-    member = next(iter(in_turn(wanted, state)), None)
-    if member is None or model.ending(member) or model.ended(member):
-        return None
-    return member if gate.allows(model, StopTask.of(member.tasks[-1]), now) else None
-
-
-def in_turn(members: Iterable[Member], state: Assessment) -> list[Member]:
-    """`members` as they are changed one by one: the oldest first, and the leader last."""
-    return sorted(members, key=lambda member: (member.id == state.leader, member.number))
-
-
-def end_task(context: Context, member: Member) -> Context:
-    """Kill its task.  `renewal` is saved, so a scheduler that takes over does the same."""
-    # Earlier failures say nothing about the new task.
-    context = context.update(restarts=without(context.model.restarts, member.name))
-    return stop_tasks(context, [member])
-
-
-def renewed(member: Member) -> Member:
-    """`member` in its next task."""
-    return evolve(member, renewal="")
 
 
 # The plan for members that ended and left their data: each is restarted on it, on the same agent.

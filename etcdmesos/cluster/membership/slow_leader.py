@@ -6,7 +6,11 @@ does not delay a quorum of the others.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.membership.departure import hand_over, objection_to_handover, successors
+from etcdmesos.cluster.membership.leader_transfer import (
+    hand_over,
+    objection_to_handover,
+    successors,
+)
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.model import Context, Model

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.migration.decisions import MOVE, Adopted, named, taken_in
 from etcdmesos.cluster.migration.losses import PEERS, losses, tolerated
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
@@ -24,10 +23,10 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import UseOriginFlag
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
 from etcdmesos.cluster.state.events import OutsidersFound
+from etcdmesos.cluster.state.migration import AdoptionView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
-from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.state.views import AdoptionView
+from etcdmesos.cluster.state.settings import LARGEST, Settings
 from etcdmesos.etcd.members import (
     MOST_TXN_OPS_MEASURED,
     FoundCluster,

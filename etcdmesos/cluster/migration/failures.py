@@ -9,9 +9,9 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.migration import AdoptionView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_MOVE, Record
-from etcdmesos.cluster.state.views import AdoptionView
 
 ATTEMPTS = 3
 

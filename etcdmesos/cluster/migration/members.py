@@ -6,7 +6,7 @@ import re
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import advance
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.migration import Outside
 from etcdmesos.cluster.state.record import Member, Record, Role, Step

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from etcdmesos.cluster.observe.missing_data import note_missed
+from etcdmesos.cluster.missing_data import note_missed
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.recovery_attempt import reports_state, seed_of
 from etcdmesos.cluster.state.commands import SendMessage

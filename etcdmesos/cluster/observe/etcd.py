@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.probes import missed_anew, next_moment, next_probe_at
+from etcdmesos.cluster.health.probes import next_moment, next_probe_at
+from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.membership.absence import missed_anew
 from etcdmesos.cluster.membership.replacement import strangers
 from etcdmesos.cluster.migration.members import as_listed
 from etcdmesos.cluster.queries.health import assess, serves, serves_others

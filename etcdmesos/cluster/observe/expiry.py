@@ -6,10 +6,10 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.expiry import certificate_view
 from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.state.certificates import CertificateView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import CertificateView
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates
 from etcdmesos.statemachine.asking import doubling
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.observe.missing_data import note_agent_changed
+from etcdmesos.cluster.missing_data import note_agent_changed
 from etcdmesos.cluster.placement.places import of_its_machine
 from etcdmesos.cluster.queries.new_cluster import is_new, reads_copies
 from etcdmesos.cluster.queries.stale_record import is_newer

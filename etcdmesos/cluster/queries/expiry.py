@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.state.certificates import CertificateView
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import CertificateView
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import CertificateReport
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.queries.members import STOPPED
+from etcdmesos.cluster.state.leftovers import LeftoverView
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.state.views import LeftoverView
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
 

@@ -3,28 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.backups.schedule import send_survivor
-from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
+from etcdmesos.cluster.backups.survivor import send_survivor
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.leftovers.choice import after_reseed
-from etcdmesos.cluster.membership.changes import dismiss
 from etcdmesos.cluster.queries.addresses import readdressed_names
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
+from etcdmesos.cluster.queries.revisions import bump_beyond, highest_revision
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
+from etcdmesos.cluster.reseed.cutover import flip
 from etcdmesos.cluster.reseed.quorum_watch import quorum_is_back, stop_watching
 from etcdmesos.cluster.safety import change_log
-from etcdmesos.cluster.state.model import Context, Model, ProgressView, with_leftovers, without
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.state.restore import NO_DETAILS, Restored, RestoreDetails, RestorePoint
-from etcdmesos.cluster.state.views import Rollback
-from etcdmesos.etcd.raft_log import committed_revision
+from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, ReseedStage
+from etcdmesos.cluster.state.restore import (
+    NO_DETAILS,
+    RestoreDetails,
+    RestorePoint,
+    Rollback,
+)
 from etcdmesos.statemachine.context import event_of
 
 
@@ -191,81 +191,6 @@ class ClusterRestored(Decision):
 #
 # From then on clients are sent to it, the tasks of all other members are killed, and missing
 # members are added as usual.  Sends nothing itself.
-
-
-def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
-    """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
-    model = context.model
-    record, view = model.record, model.view(seed.name)
-    assert view.latest is not None
-    history: dict[str, Any] = {
-        "reseeds": (*record.reseeds, _told(model, reseed, seed, context.now))[-LONGEST_HISTORY:],
-        "reseed_count": record.reseed_count + 1,
-    }
-    if reseed.living and reseed.point is not None:
-        told = _rollback(model, reseed, reseed.point, seed, context.now)
-        history = {"restores": (*record.restores, told)[-LONGEST_HISTORY:]}
-    # After a restore over a living cluster a backup has their data, and agents may have no room for
-    # another volume.
-    keep = 0.0 if reseed.living else model.settings.keep_for
-    others = [member for member in record.members if member.name != seed.name]
-    return succeed(
-        with_leftovers(
-            dismiss(context, others, keep=keep), *after_reseed(model, reseed, context.now)
-        ),
-        seed,
-        reseed.generation,
-        highest_revision=max(record.highest_revision, view.latest.revision),
-        **history,
-    )
-
-
-def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
-    chosen = reseed.chosen
-    assert chosen is not None
-    revision = committed_revision(chosen.revision, chosen.tail)
-    return Reseeded(
-        generation=reseed.generation,
-        at=model.unix_time(now),
-        why=reseed.why,
-        member=seed.name,
-        revision=revision,
-        bump=chosen.bump,
-        highest_revision=max(model.record.highest_revision, revision),
-        proven=reseed.proven,
-        by_operator=reseed.by_operator,
-        past=_past(model, seed),
-        backup=reseed.point.name if reseed.point is not None else "",
-        survivor_revision=reseed.survivor_revision,
-        log_fault=reseed.log_fault,
-        unacknowledged=True,
-    )
-
-
-def _rollback(
-    model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
-) -> Restored:
-    assert reseed.chosen is not None
-    return Restored(
-        generation=reseed.generation,
-        at=model.unix_time(now),
-        source=point.name,
-        taken_at=point.taken_at,
-        revision=point.revision,
-        bump=reseed.chosen.bump,
-        highest_revision=model.record.highest_revision,
-        why=reseed.why,
-        by_operator=reseed.by_operator,
-        member=seed.name,
-        past=_past(model, seed),
-        before=reseed.before,
-        details=reseed.details,
-    )
-
-
-def _past(model: Model, seed: Member) -> tuple[str, ...]:
-    """Where the members' data is, the seed's own among it."""
-    return left_behind((seed, *(m for m in model.record.members if m.name != seed.name)))
 
 
 # What each decision about a reseed changes: the actions of `statecharts/reseed.yaml`.

@@ -21,15 +21,14 @@ from etcdmesos.cluster.reseed.decisions import (
     CandidateFailed,
 )
 from etcdmesos.cluster.reseed.timeouts import copy_limit
-from etcdmesos.cluster.restore.permission import awaits_answer, room
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
+from etcdmesos.cluster.snapshot_download import awaits_answer, room
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.target_notes import notes_of
-from etcdmesos.cluster.state.views import LogSearch, UnreadBackup
 from etcdmesos.statemachine.context import event_of
 
 

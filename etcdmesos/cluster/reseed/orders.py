@@ -16,13 +16,13 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     seed_started,
 )
 from etcdmesos.cluster.reseed.timeouts import copy_limit
-from etcdmesos.cluster.restore.permission import room
 from etcdmesos.cluster.safety import change_log, gate
+from etcdmesos.cluster.snapshot_download import room
 from etcdmesos.cluster.state.model import Context, Model, OrderSent
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Order
 

@@ -11,7 +11,7 @@ from etcdmesos.cluster.safety.acts import DeleteSetAside
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.member_spec import oldest_to_keep
 from etcdmesos.protocol.orders import ExecutorState
 

@@ -12,9 +12,8 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster.cutover import raises_revisions
-from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
-from etcdmesos.cluster.observe.missing_data import look_if_required
+from etcdmesos.cluster.decisions import Decision, NotYet, decide
+from etcdmesos.cluster.missing_data import look_if_required
 from etcdmesos.cluster.queries.members import (
     STOPPED,
     all_ended,
@@ -35,6 +34,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     seed_of,
     seed_started,
 )
+from etcdmesos.cluster.queries.revisions import raises_revisions
 from etcdmesos.cluster.queries.seed_candidates import candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
@@ -51,7 +51,6 @@ from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
 from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
 from etcdmesos.cluster.reseed.timeouts import copy_limit, measure_limit, seed_limit
-from etcdmesos.cluster.restore.permission import end_loan, lend
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -59,7 +58,7 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.state.events import ReseedAsked
+from etcdmesos.cluster.snapshot_download import end_loan, lend
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
@@ -371,30 +370,6 @@ def begin(
     return decide(RESEED, context, begun).wake_by(context.now + SOON).check_again()
 
 
-def objection_to_reseed(model: Model, now: float, member: str) -> str:
-    """Why the operator can't have the cluster reseeded; "" when he can."""
-    if refused := refused_in(model.phase, ReseedAsked):
-        return refused
-    if member and (objection := _no_seed(model, member)):
-        return objection
-    if (blocked := gate.blocker(model, BeginReseed(by_operator=True), now)) is not None:
-        return str(blocked)
-    seed = seed_of(model.record)
-    if seed is not None and not overdue(model, seed, now):
-        return f"a reseed is in progress: {Reason(Code.WAITING_FOR_SEED, member=seed.name)}"
-    return ""
-
-
 def overdue(model: Model, seed: Member, now: float) -> bool:
     """Whether only the gate keeps the seed of the reseed from being abandoned."""
     return model.ended(seed) or now >= _ends_at(model, seed_limit(model))
-
-
-def _no_seed(model: Model, name: str) -> str:
-    """Why the member of that name can't be the seed; "" when it may."""
-    member = model.record.member(name)
-    if member is None:
-        return f"there is no member {name}"
-    if model.ended(member):
-        return f"{name} is known to be dead"
-    return "" if member in reachable_members(model) else f"{name} is unreachable"

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.backups.history import reach
-from etcdmesos.cluster.backups.schedule import send_undo
+from etcdmesos.cluster.backups.survivor import send_undo
 from etcdmesos.cluster.decisions import Decision, NotYet
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import reachable_members

@@ -5,31 +5,28 @@ from __future__ import annotations
 from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
-from etcdmesos.cluster.decisions import Decision, Machine, advance, decide
-from etcdmesos.cluster.leftovers.choice import after_restore
+from etcdmesos.cluster.decisions import Decision, Machine, decide
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
+from etcdmesos.cluster.queries.revisions import bump_beyond, highest_revision
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
+from etcdmesos.cluster.restore.cutover import flip
+from etcdmesos.cluster.state.elections import Terms
 from etcdmesos.cluster.state.model import (
     Context,
     Model,
     ProgressView,
     ended_on_record,
-    with_leftovers,
     without,
 )
 from etcdmesos.cluster.state.placement import Place
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member, Origin
+from etcdmesos.cluster.state.record import Member, Origin
 from etcdmesos.cluster.state.restore import (
-    CLOSED,
-    NOT_CLOSED,
     Restore,
-    Restored,
-    RestoreDetails,
     RestorePoint,
     RestoreStage,
+    RestoreView,
 )
-from etcdmesos.cluster.state.views import RestoreView, Terms
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
@@ -121,57 +118,6 @@ class SeedVerified(Decision):
 
 
 # Makes the restored member the cluster, in a single write of the record.  Sends nothing itself.
-
-
-def flip(context: Context, restore: Restore, seed: Member) -> Context:
-    """Make the verified `seed` the cluster; the other members join it as learners."""
-    record, view = context.model.record, context.model.view(seed.name)
-    assert view.latest is not None
-    assert restore.point is not None
-    history = (*record.restores, _told(context, restore, seed))[-LONGEST_HISTORY:]
-    context = with_leftovers(context, *after_restore(context.model, restore.point, context.now))
-    return succeed(
-        leave_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
-        seed,
-        restore.generation,
-        served=True,
-        highest_revision=max(record.highest_revision, view.latest.revision),
-        foreign_voters=(),
-        failed_attempts=0,
-        restore=None,
-        lost_members=(),
-        restores=history,
-    ).update(restoring=RestoreView(), setback=())
-
-
-def _told(context: Context, restore: Restore, seed: Member) -> Restored:
-    record, point = context.model.record, restore.point
-    assert point is not None
-    return Restored(
-        generation=restore.generation,
-        at=context.model.unix_time(context.now),
-        source=point.name,
-        taken_at=point.taken_at,
-        revision=point.revision,
-        bump=restore.bump,
-        highest_revision=record.highest_revision,
-        why=restore.why,
-        details=RestoreDetails.of(point, restore.refused),
-        by_operator=restore.by_operator,
-        member=seed.name,
-        past=left_behind(record.lost_members),
-        former=_former(context.model, point),
-        unacknowledged=record.served and not restore.by_operator,
-    )
-
-
-def _former(model: Model, point: RestorePoint) -> str:
-    """Whether the cluster that a new one is restored from was closed."""
-    if model.record.served:
-        return ""
-    if point.closed:
-        return CLOSED
-    return NOT_CLOSED if model.settings.change_log else ""
 
 
 # What each decision about a restore changes: the conditions and actions of

@@ -17,16 +17,11 @@ from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.survey import unlisted_logs
-from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.queries.copies import backups
-from etcdmesos.cluster.queries.launch_blockers import backup_blocker, restore_blocker
-from etcdmesos.cluster.queries.quota import quota_of
-from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
-from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
-from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Origin
-from etcdmesos.cluster.state.restore import RestorePoint
+from etcdmesos.cluster.queries.launch_blockers import backup_blocker
+from etcdmesos.cluster.queries.revisions import highest_revision
+from etcdmesos.cluster.state.events import BackupDamaged
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.errors import BadUsage
 
@@ -45,18 +40,6 @@ def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
     return f"{said}; to restore that moment, run: etcd-mesos-ctl restore {join([*what, *flags])}"
 
 
-def objection_to_restore(model: Model) -> str:
-    """Why the operator can't have a backup restored now; "" when he can."""
-    if refused := refused_in(model.phase, RestoreAsked):
-        return refused
-    expected = model.record.origin is Origin.BACKUP or model.record.unended_backups
-    if model.phase == "bootstrapping" and not expected:
-        return (
-            "not now: a new cluster is being started; to start it from a backup, use -restore-from"
-        )
-    return str(restore_blocker(model) or "")
-
-
 def source_of(model: Model, text: str) -> Source:
     """The source that the operator named.  Raises BadUsage."""
     backups = model.settings.backups
@@ -66,12 +49,6 @@ def source_of(model: Model, text: str) -> Source:
         return Source.parse(text, target, model.settings.cluster_name, other_s3=other_s3)
     except BadUsage as error:
         raise BadUsage(f"{shown(text)} {error}") from None
-
-
-def room(model: Model) -> int:
-    """The size up to which a snapshot keeps the change log's history: members must still write."""
-    quotas = (quota_of(member, model.settings) for member in model.record.members)
-    return int(0.8 * min([model.settings.quota_bytes, *quotas]))
 
 
 def origin_wanted(model: Model, source: Source) -> str:
@@ -155,28 +132,3 @@ CLOCK_SKEW = 5.0
 #
 # Anybody who knows it can read all of etcd's data.  So it is created only when it is needed, and
 # made invalid right afterwards.
-
-
-def awaits_answer(model: Model) -> bool:
-    """Whether an answer about a backup is awaited."""
-    return model.under_way(CheckBackup, PublishSnapshot) is not None
-
-
-def lend(context: Context, point: RestorePoint, ends_at: float) -> Context:
-    """Create an address; those of earlier schedulers have ended with them."""
-    view = context.model.restoring
-    if awaits_answer(context.model) or view.url:
-        return context
-    if context.now < view.again_at:
-        return context.wake_by(view.again_at)
-    lending = PublishSnapshot(point=point, seconds=ends_at - context.now, room=room(context.model))
-    return context.ask(lending)
-
-
-def end_loan(context: Context) -> Context:
-    """Make the address invalid, if there is one."""
-    if not context.model.restoring.url:
-        return context
-    return context.update(restoring=evolve(context.model.restoring, url="")).emit(
-        UnpublishSnapshot()
-    )

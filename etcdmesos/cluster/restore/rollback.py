@@ -13,60 +13,24 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.backups.schedule import chosen
-from etcdmesos.cluster.cutover import raises_revisions
-from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_blockers import backup_blocker, restore_blocker
-from etcdmesos.cluster.queries.launch_config import program_versions
+from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import (
-    awaits_answer,
-    expected_backup,
-    failure_of,
-    origin_wanted,
-    room,
-)
+from etcdmesos.cluster.restore.permission import expected_backup, failure_of, origin_wanted
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
+from etcdmesos.cluster.snapshot_download import awaits_answer, room
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
-from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
+from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint
-from etcdmesos.cluster.state.views import Rollback
+from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint, Rollback
 from etcdmesos.statemachine.context import SOON
 
 
-def rollback_blocker(model: Model, now: float) -> str:
-    """Why the operator can't have this living cluster set back now; "" when he can."""
-    if refusal := refused_in(model.phase, RestoreAsked, "over_living"):
-        return refusal
-    if (reason := restore_blocker(model)) is not None:
-        return str(reason)
-    if unstoppable := _unstoppable(model):
-        return unstoppable
-    if not raises_revisions(model):
-        return (
-            "the restore tool cannot bump revisions, so clients would not notice the restore: use "
-            "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
-        )
-    if model.settings.backups is None:
-        return "an undo backup is required first: start the scheduler with -backup-url"
-    if chosen(model, assess(model, now), now) is None:
-        return "an undo backup is required first, but no member can give a backup now"
-    if not all(_runs_our_executor(model, member) for member in model.record.members):
-        return (
-            "members run a different executor version, which may not support this restore: run "
-            "etcd-mesos-ctl rollout start first"
-        )
-    return ""
-
-
-def _unstoppable(model: Model) -> str:
+def external_members_blocker(model: Model) -> str:
     """Why not all members can be stopped; "" when they can be."""
     outside = ", ".join(member.name for member in external_members(model.record))
     return (
@@ -74,11 +38,6 @@ def _unstoppable(model: Model) -> str:
         if outside
         else ""
     )
-
-
-def _runs_our_executor(model: Model, member: Member) -> bool:
-    ours = program_versions(model.settings.artifacts)["executor"]
-    return member.given.get("executor") == ours
 
 
 def begin(context: Context, source: Source, *, older: bool) -> Context:
@@ -102,7 +61,7 @@ def plan_rollback(context: Context) -> Context:
         return context
     if model.quorum_watch is not None or now - order.seen_at > model.settings.watch_gap:
         return give_up(context, "more urgent work interrupted it")
-    if unstoppable := _unstoppable(model):
+    if unstoppable := external_members_blocker(model):
         return give_up(context, unstoppable)
     order = evolve(order, seen_at=now)
     context = context.update(rollback=order).wake_by(now + model.settings.watch_gap / 2)

@@ -13,8 +13,7 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.cluster.state.views import LogSearch
+from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage
 
 NOT_EXTENDED = "the change log"
 """This key means that the log could not be added to a survivor's snapshot."""

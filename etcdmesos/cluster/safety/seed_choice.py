@@ -22,8 +22,7 @@ from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.missing_data import wait_for_look, wait_for_more_data
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.reseed import Reseed
-from etcdmesos.cluster.state.views import LogSearch
+from etcdmesos.cluster.state.reseed import LogSearch, Reseed
 from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol.orders import SavedSnapshot
 

@@ -35,3 +35,15 @@ class Closure:
     @property
     def reopening(self) -> bool:
         return self.stage in (ClosureStage.UNMARKING, ClosureStage.RESUMING)
+
+
+@frozen(kw_only=True)
+class ClosingView:
+    """How etcd answered about the alarm that closes the cluster."""
+
+    failure: str = ""
+    """Why the last request failed."""
+    refusal: str = ""
+    """Why closing was given up."""
+    disarm_answered: bool = False
+    """Whether etcd has answered the request to disarm it, since reopening began."""

@@ -24,8 +24,9 @@ from etcdmesos.change_log.model import ReadingFailed as ReadingFailed
 from etcdmesos.change_log.model import SegmentStored as SegmentStored
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.state.defrag import Defragmented
+from etcdmesos.cluster.state.reseed import Continuation
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState

@@ -9,6 +9,8 @@ import enum
 
 from attrs import frozen
 
+from etcdmesos.etcd.members import FoundCluster
+
 
 @frozen(kw_only=True)
 class Outside:
@@ -54,3 +56,15 @@ class Move:
     stage: MoveStage
     began: float
     invited: Invitation | None = None
+
+
+@frozen(kw_only=True)
+class AdoptionView:
+    """The last look at it."""
+
+    found: FoundCluster | None = None
+    found_at: float = 0.0
+    failure: str = ""
+    """Why nothing was found."""
+    failed_learners: int = 0
+    """How many learners in a row failed to take the place of an external member."""

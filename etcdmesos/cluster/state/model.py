@@ -15,30 +15,22 @@ from attrs import evolve, field, frozen
 from etcdmesos.change_log.model import Follower
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.availability import Availability
+from etcdmesos.cluster.state.backups import BackupView, CheckView, DrillView, EndingsView
+from etcdmesos.cluster.state.certificates import CertificateView
+from etcdmesos.cluster.state.closure import ClosingView
 from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.state.corruption import ComparisonView
+from etcdmesos.cluster.state.defrag import DefragRun
 from etcdmesos.cluster.state.disk import Disk
+from etcdmesos.cluster.state.elections import Terms
 from etcdmesos.cluster.state.growth import Growth
+from etcdmesos.cluster.state.leftovers import LeftoverView
+from etcdmesos.cluster.state.migration import AdoptionView
 from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place, Shortage
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
-from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
+from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.state.views import (
-    AdoptionView,
-    BackupView,
-    CertificateView,
-    CheckView,
-    ClosingView,
-    ComparisonView,
-    DefragRun,
-    DrillView,
-    EndingsView,
-    LeftoverView,
-    LogSearch,
-    RestoreView,
-    Rollback,
-    Terms,
-    UnreadBackup,
-)
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer

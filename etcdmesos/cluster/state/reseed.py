@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.restore import NO_DETAILS, RestoreDetails, RestorePoint
 from etcdmesos.etcd.raft_log import LogPosition, Tail
 
@@ -152,3 +153,45 @@ class Reseeded:
     def recovered(self) -> int:
         """Return how many revisions the change log recovered that no survivor had."""
         return self.revision - self.survivor_revision if self.survivor_revision else 0
+
+
+@frozen(kw_only=True)
+class Continuation:
+    """How the change log continues a snapshot of revision `after`."""
+
+    after: int
+    last: int
+    """It has every revision up to this one; `after` if it adds nothing."""
+    end: int
+    """Its newest revision, if that is beyond a gap or a damaged segment; else `last`."""
+    size: int = 0
+    """About how many bytes the revisions up to `last` have."""
+    stored: bool = False
+    """Whether the backup target was read, and not only the scheduler's memory."""
+    damage: str = ""
+    """The segment that ends it at `last`, and what is wrong with it."""
+
+
+@frozen(kw_only=True)
+class LogSearch:
+    """What was found in the change log for the best candidate."""
+
+    attempt: tuple[int, int]
+    """The epoch and the generation in which it was found."""
+    member: str
+    found: Continuation
+    failure: str = ""
+    """Why the backup target could not be read."""
+
+
+@frozen(kw_only=True)
+class UnreadBackup:
+    """A backup that is newer than every survivor, and could not be read."""
+
+    source: Source
+    revision: int
+    """With its change log."""
+    survivor: str
+    """The best one."""
+    survivor_revision: int
+    failure: str

@@ -8,7 +8,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
@@ -151,3 +151,46 @@ class Restored:
 
 CLOSED, NOT_CLOSED = "closed", "not closed"
 """A closed cluster had no later write.  One that was not closed may still be taking writes."""
+
+
+@frozen(kw_only=True)
+class Rollback:
+    """The operator wants a living cluster set back to a backup; no member was stopped yet."""
+
+    source: Source
+    older: bool = False
+    """Whether an older backup may be used if the newest is damaged."""
+    since: float
+    seen_at: float = 0.0
+    """When this was last looked after."""
+    refused: Mapping[str, str] = {}
+    """By backup: why it can't be restored."""
+    point: RestorePoint | None = None
+    """The backup, once it was read back and is sound."""
+    saving_since: float | None = None
+    """When a backup of the cluster as it is was asked for."""
+    failed_before: int = 0
+    """How many backups had failed by then."""
+    failure: str = ""
+    """Why it was given up; "" if it was not."""
+
+
+@frozen(kw_only=True)
+class RestoreView:
+    """This scheduler's progress in the present stage of a restore."""
+
+    stage: tuple[int, int, RestoreStage] | None = None
+    """The number of attempts, the generation and the stage."""
+    since: float = 0.0
+    """Since when this scheduler has watched it without a break."""
+    seen_at: float = 0.0
+    again_at: float = 0.0
+    """The earliest time for the next command or attempt."""
+    url: str = field(default="", repr=False)
+    """The address at which the member fetches the backup; "" until there is one."""
+    order_at: float = 0.0
+    """When to send the member its order (again)."""
+    failure: str = ""
+    """Why no address could be created."""
+    earlier_members: frozenset[str] = frozenset()
+    """Members of this cluster from before the record was lost, whose volumes were offered."""

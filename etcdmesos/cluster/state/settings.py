@@ -419,3 +419,7 @@ class Settings:
             return ""
         at = f" -restore-at={self.restore.typed_at or source.at}" if source.at else ""
         return f"-restore-from={evolve(source, at=None)}{at}"
+
+
+LARGEST = 7
+"""etcd's FAQ: "an etcd cluster probably should have no more than seven nodes"."""

@@ -16,9 +16,9 @@ from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.queries.copies import drills, installation
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.views import BackupRun
 from etcdmesos.cluster.status.change_log import log_news, log_stats
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from etcdmesos.change_log.controller import why_backup
 from etcdmesos.cluster.backups.change_log import restorable
-from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.queries.copies import log_end
+from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.units import iso

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.change_log.controller import why_backup
-from etcdmesos.cluster.closing.requests import NO_LOG, TWO_CLUSTERS
 from etcdmesos.cluster.closing.stages import checking_users, in_doubt
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess, health_unknown
@@ -99,3 +98,12 @@ def closure_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
 
 def _entry(text: str) -> HistoryEntry:
     return HistoryEntry(kind=HistoryKind.CLOSURE, text=text, warning=True)
+
+
+NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"
+
+
+TWO_CLUSTERS = (
+    "if another cluster was restored from this one, two clusters now accept writes, and their data "
+    "cannot be merged: shut one of them down"
+)

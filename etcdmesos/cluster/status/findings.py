@@ -37,17 +37,17 @@ from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
+from etcdmesos.cluster.state.elections import RISES, WINDOW
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
-from etcdmesos.cluster.state.views import RISES, WINDOW
 from etcdmesos.cluster.status.certificates import certificate_warnings
 from etcdmesos.cluster.status.change_log import log_trouble
 from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.corruption import corruption
+from etcdmesos.cluster.status.defrag import remedy
 from etcdmesos.cluster.status.disks import slow_disks
 from etcdmesos.cluster.status.leftovers import lost_writes
-from etcdmesos.cluster.status.progress import remedy
-from etcdmesos.cluster.status.recovery import of_the_loss
+from etcdmesos.cluster.status.reseed import of_the_loss
 from etcdmesos.cluster.status.space import nearly_full, no_room_to_reseed
 from etcdmesos.cluster.status.starts import is_held_up, more_memory, not_started
 from etcdmesos.cluster.status.timelines import earlier_clusters

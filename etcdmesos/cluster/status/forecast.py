@@ -16,7 +16,7 @@ from etcdmesos.cluster.health.availability import (
     planned_absence,
     unreported,
 )
-from etcdmesos.cluster.membership.replacement import blocked
+from etcdmesos.cluster.membership.next_change import blocked
 from etcdmesos.cluster.queries.failures import replaced_at
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses

@@ -40,12 +40,14 @@ from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, R
 from etcdmesos.cluster.status.backups import backup_news
 from etcdmesos.cluster.status.closing import closure_news
 from etcdmesos.cluster.status.corruption import corruption_news
+from etcdmesos.cluster.status.defrag import defrag_news
 from etcdmesos.cluster.status.disks import slow_leader_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.ignored_flags import flag_news
 from etcdmesos.cluster.status.leftovers import leftover_news
-from etcdmesos.cluster.status.progress import defrag_news, planned_work
-from etcdmesos.cluster.status.recovery import reseed_news, restore_news
+from etcdmesos.cluster.status.progress import planned_work
+from etcdmesos.cluster.status.reseed import reseed_news
+from etcdmesos.cluster.status.restore import restore_news
 from etcdmesos.cluster.status.schedulers import scheduler_news
 from etcdmesos.cluster.status.timelines import timeline_news
 from etcdmesos.cluster.status.verdict import verdict_news

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.cutover import BUMP
-from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts, returned_data
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
+from etcdmesos.cluster.queries.revisions import BUMP
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
@@ -27,7 +26,7 @@ def described(model: Model) -> list[dict[str, Any]]:
             "state": _state(model, one),
             "base_revision": one.base,
             "revision": one.revision or None,
-            "writes": _writes(one),
+            "writes": describe_unique_writes(one),
             "until": _until(one),
             "backup": backup_of(model, one),
             "failure": one.failure or _upload_failure(model, one),
@@ -51,7 +50,7 @@ def _state(model: Model, leftover: Leftover) -> str:
     return "measuring" if is_running(model, leftover) else "awaited"
 
 
-def _writes(leftover: Leftover) -> int | None:
+def describe_unique_writes(leftover: Leftover) -> int | None:
     """How many revisions it has that the cluster lacks; None if revisions do not tell."""
     count = max(0, leftover.revision - leftover.base)
     return count if leftover.revision and leftover.base and count < BUMP else None
@@ -70,7 +69,7 @@ def _reason(model: Model, leftover: Leftover) -> Reason:
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**about, "until": iso(leftover.until)})
     if leftover.revision:
         about["said"] = _upload_failure(model, leftover)
-        if (writes := _writes(leftover)) is None:
+        if (writes := describe_unique_writes(leftover)) is None:
             return Reason(Code.WRITES_MAY_BE_LOST, **about)
         return Reason(Code.WRITES_LOST, count=writes, **about)
     if leftover.failure:
@@ -128,7 +127,7 @@ def of_the_room(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.DATA_IS_BACK, members=back)
     names = tuple(name for name in blocking_placement(model, now) if not _leaves_soon(model, name))
     if names:
-        kept = tuple(_kept(model, name, now) for name in names)
+        kept = tuple(describe_kept_data(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
 
 
@@ -147,7 +146,7 @@ def _leaves_soon(model: Model, name: str) -> bool:
     return uploads and not (one.failure or _upload_failure(model, one))
 
 
-def _kept(model: Model, name: str, now: float) -> str:
+def describe_kept_data(model: Model, name: str, now: float) -> str:
     """What is kept of that member, where, and until when."""
     host, leftover = kept_data_hosts(model)[name], model.record.leftover(name)
     what = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
@@ -163,24 +162,3 @@ def kept_until(model: Model, name: str, now: float) -> str:
     if left is None:
         return "a day after the restore"
     return iso(left.until) if left.until > model.unix_time(now) else "the cluster has quorum"
-
-
-def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
-    """What the release of `names` would delete."""
-    if refused := objection_to_release(model, names):
-        return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
-    return {"refused": "", "lines": [x for name in names for x in _deletion(model, name, now)]}
-
-
-def _deletion(model: Model, name: str, now: float) -> Iterator[str]:
-    leftover = model.record.leftover(name)
-    if leftover is None or not leftover.released:
-        yield f"{_kept(model, name, now)}, and would be deleted now"
-    if leftover is not None and leftover.removed_as_corrupt:
-        yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"
-    elif leftover is not None and backup_of(model, leftover):
-        yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
-    elif leftover is not None and (writes := _writes(leftover)):
-        yield f"writes that only {name} has would be lost: {writes}"
-    else:
-        yield f"writes that only {name} has would be lost"

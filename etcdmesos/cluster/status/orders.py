@@ -13,7 +13,8 @@ from attrs import fields, frozen
 from etcdmesos.backups.source import shown
 from etcdmesos.cluster.closing.stages import checking_users
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.rollout.running import UNDONE, outdated
+from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.commands import AnswerOperator, MoveLeader
@@ -21,7 +22,8 @@ from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from etcdmesos.cluster.status.recovery import of_a_reseeding, of_a_restore
+from etcdmesos.cluster.status.reseed import of_a_reseeding
+from etcdmesos.cluster.status.restore import of_a_restore
 from etcdmesos.cluster.volumes import with_abandoned
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Event, Step

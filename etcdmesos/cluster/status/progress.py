@@ -5,45 +5,35 @@ Worked out from the record and the phase; nothing is decided here, and nothing p
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from attrs import frozen
 
-from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.defrag.running import doing, member_asked, objection_to_defrag
+from etcdmesos.cluster.defrag.running import member_asked
 from etcdmesos.cluster.health.availability import (
     availability,
     moving_leader,
     planned_absence,
     returning,
 )
-from etcdmesos.cluster.membership.departure import departing, in_leaving_order
-from etcdmesos.cluster.membership.relaunch import in_turn
-from etcdmesos.cluster.operator_tasks import tasks_left
-from etcdmesos.cluster.queries.alarms import NOSPACE
+from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.membership.planned_restart import in_turn
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore as restore_under_way
-from etcdmesos.cluster.reason import Code, Reason, mebibytes
-from etcdmesos.cluster.rollout.running import (
-    UNDONE,
-    missing_backup,
-    objection_to_rollout,
-    outdated,
-)
+from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
-from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.cluster.status.entry import step_in_words
-from etcdmesos.units import iso
+from etcdmesos.cluster.uninstall import tasks_left
 
 ROLLOUT = "rollout"
 
@@ -291,104 +281,4 @@ _PHASES: Mapping[str, Callable[[Model, float], Progress | None]] = {
 # Freeing space in etcd, as it is shown to people and their tools.
 
 
-def remedy(model: Model) -> Reason:
-    """What is done, or to be done, about NOSPACE."""
-    run = model.defrag
-    failed = (run.outcome,) if run is not None and run.outcome is not None and run.failed else ()
-    return doing(model) or Reason(Code.DEFRAG_ADVISED, because=failed)
-
-
-def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
-    """What freeing space would do now; nothing is changed by asking."""
-    refused, state = objection_to_defrag(model, now), assess(model, now)
-    members = sorted(voters(model.record), key=lambda member: member.id == state.leader)
-    lines = [
-        "all history would be compacted: only the current value of each key is kept",
-        "members would be defragmented one by one, and each would be unavailable during its turn:",
-    ]
-    for member in members:
-        latest = model.view(member.name).latest
-        if latest is not None:
-            unused = mebibytes(max(0, latest.db_size - latest.db_size_in_use))
-            last = " (the leader, so it comes last)" if member.id == state.leader else ""
-            size = mebibytes(latest.db_size)
-            lines.append(f"{member.name}{last} has {size}, of which {unused} are already unused")
-    if any(alarm.kind == NOSPACE for alarm in state.alarms):
-        lines.append("then the alarm NOSPACE would be disarmed, if that made enough room")
-    if refused:
-        lines = [f"nothing would be done: {refused}"]
-    return {"refused": refused, "lines": lines}
-
-
-def defrag_stats(model: Model) -> dict[str, Any] | None:
-    """The `defrag` of /stats: the last run; None when there was none."""
-    run = model.defrag
-    if run is None:
-        return None
-    return {
-        "began": iso(model.unix_time(run.began)),
-        "under_way": run.under_way,
-        "member": member_asked(model),
-        "left": list(run.left),
-        "done": [_told(one) for one in run.done],
-        "outcome": str(run.outcome or ""),
-        "failed": run.failed,
-    }
-
-
-def _told(one: Defragmented) -> dict[str, Any]:
-    sizes = {"before": one.before, "after": one.after}
-    return {"member": one.member, **sizes, "text": str(_freed(one))}
-
-
-def _freed(sizes: Defragmented) -> Reason:
-    before, after = mebibytes(sizes.before), mebibytes(sizes.after)
-    if not sizes.freed and before != after:
-        return Reason(Code.MEMBER_GREW, member=sizes.member, before=before, after=after)
-    amounts = {"freed": mebibytes(sizes.freed), "before": before, "after": after}
-    return Reason(Code.MEMBER_DEFRAGMENTED, member=sizes.member, **amounts)
-
-
-def defrag_news(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
-    """What a step changed, and whether somebody should look."""
-    was, run = before.defrag, after.defrag
-    if run is None or run is was:
-        return
-    if was is None or was.began != run.began:
-        code = Code.DEFRAG_BEGUN_EARLY if run.early else Code.DEFRAG_BEGUN
-        yield Reason(code, members=run.left), False
-    known = was.done if was is not None and was.began == run.began else ()
-    for one in run.done[len(known) :]:
-        yield _freed(one), False
-    if run.outcome is not None and (was is None or was.under_way):
-        yield run.outcome, run.failed
-
-
 # A rollout for people: how far it is, and what it would change.
-
-
-def of_the_rollout(model: Model, now: float) -> Iterator[Reason]:
-    """What the rollout is waiting for, or why it has stopped."""
-    rollout = model.record.rollout
-    if rollout is None or rollout.stopped == UNDONE:
-        return
-    if rollout.stopped:
-        yield Reason(Code.ROLLOUT_STOPPED, said=rollout.stopped)
-    elif rollout.paused:
-        yield Reason(Code.ROLLOUT_PAUSED)
-    elif left := tuple(outdated(model)):
-        yield Reason(Code.ROLLING, members=left)
-        if (missing := missing_backup(model, now)) is not None:
-            yield missing
-
-
-def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
-    """Which members differ from the present flags, and how; nothing is changed by asking."""
-    under_way = model.record.rollout is not None and not model.record.rollout.stopped
-    lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated(model).items()]
-    lines += [str(reason) for reason in of_the_rollout(model, now)]
-    refused = refused_in(model.phase, RolloutAsked) or objection_to_rollout(model)
-    refused = "a rollout is already in progress" if under_way else refused
-    if refused and not under_way:
-        lines.append(f"nothing would be done: {refused}")
-    return {"refused": refused, "lines": lines}

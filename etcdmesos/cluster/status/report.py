@@ -8,26 +8,26 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.queries.alarms import alarm_kinds
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.status import backups, leftovers, progress
-from etcdmesos.cluster.status import recovery as restoring
-from etcdmesos.cluster.status import recovery as telling
+from etcdmesos.cluster.status import backups, leftovers, progress, reseed
 from etcdmesos.cluster.status.closing import closure_stats
 from etcdmesos.cluster.status.corruption import comparison_stats
+from etcdmesos.cluster.status.defrag import defrag_stats
 from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.migration import outside
 from etcdmesos.cluster.status.progress import progress_of
+from etcdmesos.cluster.status.restore import restore_stats
 from etcdmesos.cluster.status.why import reasons, standing_by, why
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
@@ -65,12 +65,12 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "failure_tolerance": max(0, len(state.agreeing) - quorum(state.voters)),
         "under_way": doing.to_json() if (doing := progress_of(model, now)) is not None else None,
         "highest_revision": highest_revision(model),
-        **telling.reseed_stats(model, now),
-        **restoring.restore_stats(model),
+        **reseed.reseed_stats(model, now),
+        **restore_stats(model),
         "closure": closure_stats(model, now),
         "backups": backups.backup_stats(model, now),
         "comparison": comparison_stats(model),
-        "defrag": progress.defrag_stats(model),
+        "defrag": defrag_stats(model),
         "volumes": volumes(model, now),
         "leftovers": leftovers.described(model),
         "outside": outside(model),

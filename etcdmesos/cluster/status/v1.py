@@ -11,8 +11,6 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from attrs import frozen
-
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import sentence
@@ -161,38 +159,3 @@ def _moment(model: Model, at: float) -> str:
 
 
 # Which sandbox has a member's logs.  Pure.
-
-
-@frozen(kw_only=True)
-class Written:
-    """A task of a member, and where it ran."""
-
-    task: str
-    agent_id: str
-    executor_id: str
-
-
-def written_by(model: Model, member: str, *, before: bool = False) -> Written | None:
-    """The last task of `member`, even if that has been replaced, or the one `before` it; None if
-    there is no record of one."""
-    record = model.record
-    recorded = [
-        task
-        for one in (*record.members, *record.lost_members, *(x.member for x in record.leftovers))
-        if one.name == member and one.outside is None
-        for task in one.tasks
-    ]
-    agents = {task: status.agent_id for task, status in model.tasks.items() if status.agent_id}
-    agents = {task: agent for task, agent in agents.items() if task.rpartition("-")[0] == member}
-    agents |= {task.id: task.agent_id for task in recorded}
-    if not agents:
-        return None
-    number = max(int(task.rpartition("-")[2]) for task in agents)
-    agent = agents[f"{member}-{number}"]
-    if before:
-        number -= 1
-        # A member that is restarted on its data stays on its agent.
-        agent = agents.get(f"{member}-{number}", agent)
-    task = f"{member}-{number}"
-    # An executor has the name of its task.
-    return Written(task=task, agent_id=agent, executor_id=task) if number else None

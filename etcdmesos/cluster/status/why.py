@@ -14,9 +14,8 @@ from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import hopeless
 from etcdmesos.cluster.membership.departure import WHY, leaving
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
-from etcdmesos.cluster.membership.replacement import blocked
+from etcdmesos.cluster.membership.next_change import blocked
 from etcdmesos.cluster.migration.adoption import adopts
-from etcdmesos.cluster.operator_tasks import tasks_left
 from etcdmesos.cluster.placement import offered
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
@@ -39,17 +38,16 @@ from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.ignored_flags import ignored_origins
 from etcdmesos.cluster.status.leftovers import of_the_room
 from etcdmesos.cluster.status.migration import of_the_adoption, of_the_move
-from etcdmesos.cluster.status.progress import of_the_rollout
-from etcdmesos.cluster.status.recovery import (
+from etcdmesos.cluster.status.reseed import before_the_loss_is_reported, of_the_attempt, of_the_loss
+from etcdmesos.cluster.status.restore import (
     before_rollback,
-    before_the_loss_is_reported,
-    of_the_attempt,
     of_the_failure,
-    of_the_loss,
     of_the_restore,
     to_copy,
 )
+from etcdmesos.cluster.status.rollout import of_the_rollout
 from etcdmesos.cluster.tasks.stopping import strays_kept
+from etcdmesos.cluster.uninstall import tasks_left
 from etcdmesos.cluster.volumes import abandoned
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
@@ -327,6 +325,13 @@ def _lost(model: Model, now: float) -> Iterator[Reason]:
     yield from (reason for reason in (of_the_failure(model), remedy(model)) if reason is not None)
 
 
+def _restoring(model: Model, now: float) -> tuple[Reason, ...]:
+    """Return what the restore waits for.  A rollback of a running cluster is saved as a reseed."""
+    if model.record.restore is None:
+        return of_the_attempt(model, now)
+    return of_the_restore(model, now)
+
+
 _REASONS: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
     "recovering": _recovering,
     "bootstrapping": _bootstrapping,
@@ -334,7 +339,7 @@ _REASONS: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
     "degraded": _degraded,
     "reconfiguring": _reconfiguring,
     "reseeding": of_the_attempt,
-    "restoring": of_the_restore,
+    "restoring": _restoring,
     "paused": _paused,
     "closed": _closed,
     "lost": _lost,

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
-from typing import Self
 
 from attrs import evolve, frozen
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.decisions import advance
+from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.queries.launch_config import (
     MACHINE,
     ROLE,
@@ -17,7 +15,6 @@ from etcdmesos.cluster.queries.launch_config import (
     etcd_options,
 )
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import (
     Member,
@@ -29,9 +26,9 @@ from etcdmesos.cluster.state.record import (
     number_of,
 )
 from etcdmesos.cluster.state.settings import Artifacts, Settings
+from etcdmesos.cluster.tasks.labels import LEFTOVER, PREFIX, labels_of
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.containers import Container, mounts_to_reach
-from etcdmesos.mesos.json_text import legible
 from etcdmesos.mesos.resources import (
     CONTAINER_PATH,
     Resource,
@@ -41,150 +38,14 @@ from etcdmesos.mesos.resources import (
     volume_id,
 )
 from etcdmesos.mesos.tasks import DiscoveryPort, Task, Uri
-from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, MemberSpec
 from etcdmesos.protocol.orders import TOOL_VARIABLE
 
 # Sends orders to members' executors.
 
 
-def message(member: Member, order: orders.Order) -> SendMessage:
-    """The command that sends `order` to the executor of the member's last task."""
-    task = member.tasks[-1]
-    return SendMessage(
-        executor_id=task.executor_id, agent_id=task.agent_id, data=orders.encode(order)
-    )
-
-
 # The labels of a member's task.  The master keeps them, and a lost record can be rebuilt from
 # them.  They are public, so they contain no secrets.
-
-
-PREFIX = "etcd-mesos/"
-CLUSTER = f"{PREFIX}cluster"
-"""The label with the cluster's name."""
-AUTO_COMPACTION = "auto-compaction"
-"""A label for the whole cluster; only set if it is on record."""
-CERTIFIED = "certified"
-"""A label of members that have a certificate, but also accept connections without TLS."""
-METRICS_PORT = "metrics-port"
-"""A label of members that have one."""
-VOLUME = "volume"
-"""A label of members whose data is on a persistent volume: its size in MiB."""
-LEFTOVER = "leftover"
-"""This label replaces "member" on a task that never starts etcd."""
-
-
-def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
-    """The labels of `member`'s task, as (key, value)."""
-    texts = {
-        "cluster": record.cluster_name,
-        "member": member.name,
-        "generation": str(member.generation),
-        "epoch": str(record.epoch),
-        "token": record.token_of(member.generation),
-        "initial-state": member.initial_state,
-        "scheme": member.scheme,
-        "host": member.host,
-        "peer-port": str(member.peer_port),
-        "client-port": str(member.client_port),
-        "hostname": member.hostname,
-        "region": member.region,
-        "zone": member.zone,
-        "attributes": json.dumps(dict(member.attributes), sort_keys=True),
-        "artifact": member.artifact,
-    }
-    if record.auto_compaction:
-        texts[AUTO_COMPACTION] = record.auto_compaction
-    if member.certified:
-        texts[CERTIFIED] = "true"
-    if member.metrics_port:
-        texts[METRICS_PORT] = str(member.metrics_port)
-    if member.volume:
-        texts[VOLUME] = str(member.volume)
-    return tuple((PREFIX + key, text) for key, text in texts.items())
-
-
-@frozen(kw_only=True)
-class Labels:
-    """The labels of one of our members' tasks, as read from the master."""
-
-    texts: Mapping[str, str]
-
-    @classmethod
-    def of(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """The labels of a task of this cluster and framework; None for any other."""
-        texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
-        read = cls(texts=texts)
-        try:
-            token = f"{cluster_name}-{framework_id}-{read.generation}"
-            read.member()
-        except (KeyError, ValueError, AttributeError):
-            return None
-        ours = (texts.get("cluster"), texts.get("token")) == (cluster_name, token)
-        return read if ours else None
-
-    @classmethod
-    def of_any(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """Like `of`, but also accept the task of a leftover."""
-        as_member = {f"{PREFIX}member": labels.get(PREFIX + LEFTOVER, ""), **labels}
-        return cls.of(as_member, cluster_name, framework_id)
-
-    @property
-    def reads_only(self) -> bool:
-        return LEFTOVER in self.texts
-
-    @property
-    def number(self) -> int:
-        return int(self.texts["member"].removeprefix("etcd-"))
-
-    @property
-    def generation(self) -> int:
-        return int(self.texts["generation"])
-
-    @property
-    def epoch(self) -> int:
-        return int(self.texts["epoch"])
-
-    @property
-    def auto_compaction(self) -> str:
-        return self.texts.get(AUTO_COMPACTION, "")
-
-    @property
-    def peer_url(self) -> str:
-        return self.member().peer_url
-
-    @property
-    def advertised_url(self) -> str:
-        return self.member().advertised_url
-
-    def member(self) -> Member:
-        """The member, as far as labels describe it.  Raises KeyError or ValueError if they do
-        not."""
-        texts = self.texts
-        if self.number < 1 or self.epoch < 0:
-            raise ValueError("invalid member number or epoch")
-        attributes = legible(json.loads(texts["attributes"]))
-        return Member(
-            name=texts["member"],
-            generation=self.generation,
-            role=Role.VOTER,
-            step=Step.LAUNCHING,
-            initial_state=texts["initial-state"],
-            scheme=texts["scheme"],
-            certified=texts.get(CERTIFIED) == "true",
-            host=texts["host"],
-            peer_port=int(texts["peer-port"]),
-            client_port=int(texts["client-port"]),
-            metrics_port=int(texts.get(METRICS_PORT, "0")),
-            agent_id="",
-            hostname=texts["hostname"],
-            region=texts["region"],
-            zone=texts["zone"],
-            attributes={str(k): str(v) for k, v in attributes.items()},
-            artifact=texts["artifact"],
-            volume=float(texts.get(VOLUME, "0")),
-        )
 
 
 TASK_NAME = Purpose.SERVER.value

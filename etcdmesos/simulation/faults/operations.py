@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.membership.departure import LARGEST
+from etcdmesos.cluster.state.settings import LARGEST
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.masters import ask_to_leave, schedule, unschedule
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdmesos.cluster.queries.launch_config import AMOUNTS
 from etcdmesos.cluster.queries.quorum import has_quorum
-from etcdmesos.cluster.rollout.running import UNDONE
+from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role

@@ -11,8 +11,8 @@ from typing import Any
 from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Catalogue
-from etcdmesos.cluster.membership.departure import ends_of
 from etcdmesos.cluster.queries.quorum import has_quorum
+from etcdmesos.cluster.requests.declare_dead import ends_of
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model

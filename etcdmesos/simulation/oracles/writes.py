@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.cluster.status.recovery import of_the_failure
+from etcdmesos.cluster.status.restore import of_the_failure
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import (

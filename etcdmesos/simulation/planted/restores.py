@@ -12,15 +12,17 @@ from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.restore.permission import known_backup, objection_to_restore
+from etcdmesos.cluster.requests.restore import objection_to_restore
+from etcdmesos.cluster.restore.backup_choice import chosen
+from etcdmesos.cluster.restore.permission import known_backup
 from etcdmesos.cluster.restore.rollback import stop_members
-from etcdmesos.cluster.restore.stages import begin, chosen
+from etcdmesos.cluster.restore.starting import begin
 from etcdmesos.cluster.safety.gate import seed_order
+from etcdmesos.cluster.state.backups import BackupStage
 from etcdmesos.cluster.state.commands import DeleteBackup, PrepareUpload, ReadCatalogue, SendMessage
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
-from etcdmesos.cluster.state.views import BackupStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import Action, planned_by, planted, scheduler_with

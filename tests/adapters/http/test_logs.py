@@ -14,8 +14,8 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.cluster.membership.departure import as_mortal
 from etcdmesos.cluster.migration.members import outsider
+from etcdmesos.cluster.requests.declare_dead import as_mortal
 from tests.adapters.mesos.test_sandboxes import mesos
 from tests.cluster import make
 

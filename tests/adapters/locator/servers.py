@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from etcdmesos.cluster.tasks.launch import labels_of
+from etcdmesos.cluster.tasks.labels import labels_of
 from tests.adapters.mesos.scripted_master import Peer, ScriptedMaster
 from tests.cluster import make
 from tests.locator.make import stats

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import decode, encode
 from etcdmesos.cli import ctl
-from etcdmesos.cluster.backups.schedule import FRESH
+from etcdmesos.cluster.backups.before_changes import FRESH
 from etcdmesos.cluster.state.events import CatalogueRead
 from etcdmesos.cluster.status import v1
 from tests.cli.ctl.operating import BACKED_UP, cluster

@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.codec import decode, encode
@@ -17,8 +18,7 @@ from etcdmesos.cluster.state.restore import Restored, RestoreDetails, RestorePoi
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.change_log import log_news
-from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
-from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.cluster.status.restore import of_a_restore
 from etcdmesos.etcd.users import Users
 from etcdmesos.units import iso
 from tests.cluster import backed_up

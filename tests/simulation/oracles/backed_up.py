@@ -9,8 +9,8 @@ from attrs import evolve
 from etcdmesos.backups.manifest import Manifest, name_of, origin_of
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.backups import BackupView
 from etcdmesos.cluster.state.record import Role
-from etcdmesos.cluster.state.views import BackupView
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Kept, Means, UploadTarget
 from etcdmesos.simulation import facts as f

@@ -5,9 +5,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.data_loss import unacknowledged
-from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
+from etcdmesos.cluster.replies import accepted, not_now, refused
 from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.protections import Protections

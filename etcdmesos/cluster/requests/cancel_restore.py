@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
+from etcdmesos.cluster.replies import accepted, not_now, refused
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin

@@ -8,25 +8,21 @@ from etcdmesos.change_log.controller import expire_reads, why_backup
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseOrdered, ReopenForced, ReopenOrdered
 from etcdmesos.cluster.corruption.comparing import disagree, suspected
-from etcdmesos.cluster.cutover import revision_of
-from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import quota_of
+from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import mebibytes
+from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.status.closing import NO_LOG, TWO_CLUSTERS
 from etcdmesos.statemachine.context import event_of
 
-NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"
-TWO_CLUSTERS = (
-    "if another cluster was restored from this one, two clusters now accept writes, and their data "
-    "cannot be merged: shut one of them down"
-)
 MARK_STAYS = (
     "until the next change log segment is stored, a restore wrongly reports no missing writes"
 )

@@ -18,7 +18,7 @@ from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
 from etcdmesos.cluster.health.probes import next_probe_at
-from etcdmesos.cluster.membership.departure import take_handover_outcome as handover_settled
+from etcdmesos.cluster.membership.leader_transfer import take_handover_outcome as handover_settled
 from etcdmesos.cluster.migration.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
 from etcdmesos.cluster.observe.store import uninstalled
@@ -26,7 +26,7 @@ from etcdmesos.cluster.observe.tasks import explain_end, take_silence
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.reseed.newer import take_search_failure
 from etcdmesos.cluster.reseed.quorum_watch import stop_watching
-from etcdmesos.cluster.restore.stages import take_restore_outcome as restore_settled
+from etcdmesos.cluster.restore.observe import take_restore_outcome as restore_settled
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink

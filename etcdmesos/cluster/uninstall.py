@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from etcdmesos.cluster.backups.endings import end_own_timeline
-from etcdmesos.cluster.restore.permission import end_loan
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
-from etcdmesos.cluster.state.commands import PutRecordAside, Teardown
+from etcdmesos.cluster.snapshot_download import end_loan
+from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import (
     Context,
@@ -89,16 +89,3 @@ def tasks_left(model: Model) -> dict[str, StopTask]:
         if not model.known_dead(task.id) and task.id not in model.out_of_reach
     }
     return {**recorded, **{i: StopTask.of(status) for i, status in model.strays().items()}}
-
-
-def plan_putting_aside(context: Context) -> Context:
-    """Put aside a record that can't be read or used any more, if the operator asked for it."""
-    model = context.model
-    if not model.leadership.held:
-        return context
-    forgotten = model.store.loaded and (model.mesos.removed or not model.record.framework_id)
-    told = model.settings.run_mode is RunMode.FORGET or model.operator_task.forgetting
-    if not (model.store.unreadable or (forgotten and told)):
-        return context
-    context, marking = end_own_timeline(context) if forgotten else (context, False)
-    return context if marking else context.ask(PutRecordAside())

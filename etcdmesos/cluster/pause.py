@@ -1,0 +1,18 @@
+"""TODO."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.state.model import Context
+
+
+def end_pause(context: Context) -> Context:
+    """Remove the pause from the record.  Timeouts of members that failed during it start now."""
+    return context.update_record(pause=None).update(apart_since={})
+
+
+def watch_pause(context: Context) -> Context:
+    """Set a timer for the end of the pause."""
+    pause = context.model.record.pause
+    if pause is None or not pause.until:
+        return context
+    return context.wake_by(pause.until - context.model.settings.wall_clock)

@@ -1,0 +1,41 @@
+"""The modules whose handlers the cluster's chart can name."""
+
+from etcdmesos.cluster.requests import (
+    acknowledge,
+    backup,
+    cancel_restore,
+    close,
+    declare_dead,
+    defrag,
+    move,
+    move_leader,
+    pause,
+    release,
+    replace,
+    reseed,
+    resize,
+    restart,
+    restore,
+    rollout,
+    uninstall,
+)
+
+MODULES = (
+    acknowledge,
+    backup,
+    cancel_restore,
+    close,
+    declare_dead,
+    defrag,
+    move,
+    move_leader,
+    pause,
+    release,
+    replace,
+    reseed,
+    resize,
+    restart,
+    restore,
+    rollout,
+    uninstall,
+)

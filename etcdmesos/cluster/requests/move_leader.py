@@ -1,0 +1,22 @@
+"""TODO."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.membership.leader_transfer import hand_over, objection_to_handover, successor
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.statemachine.context import event_of
+
+
+def take_move_leader(context: Context) -> Context:
+    """Transfer etcd's leadership to another member."""
+    name, model = event_of(context, e.MoveLeaderAsked).member, context.model
+    if objection := not_now(context) or objection_to_handover(model, context.now, name):
+        return refused(context, objection)
+    state = assess(model, context.now)
+    member = model.record.member(name) or successor(model, state, context.now)
+    assert member is not None
+    context = hand_over(context, state, member)
+    return accepted(context, f"moving leadership to {member.name}")

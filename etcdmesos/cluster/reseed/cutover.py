@@ -1,0 +1,89 @@
+"""TODO."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.cluster.cutover import left_behind, succeed
+from etcdmesos.cluster.leftovers.choice import after_reseed
+from etcdmesos.cluster.membership.removal import dismiss
+from etcdmesos.cluster.state.model import Context, Model, with_leftovers
+from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
+from etcdmesos.cluster.state.reseed import Reseed, Reseeded
+from etcdmesos.cluster.state.restore import Restored, RestorePoint
+from etcdmesos.etcd.raft_log import committed_revision
+
+
+def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
+    """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
+    model = context.model
+    record, view = model.record, model.view(seed.name)
+    assert view.latest is not None
+    history: dict[str, Any] = {
+        "reseeds": (*record.reseeds, _told(model, reseed, seed, context.now))[-LONGEST_HISTORY:],
+        "reseed_count": record.reseed_count + 1,
+    }
+    if reseed.living and reseed.point is not None:
+        told = _rollback(model, reseed, reseed.point, seed, context.now)
+        history = {"restores": (*record.restores, told)[-LONGEST_HISTORY:]}
+    # After a restore over a living cluster a backup has their data, and agents may have no room for
+    # another volume.
+    keep = 0.0 if reseed.living else model.settings.keep_for
+    others = [member for member in record.members if member.name != seed.name]
+    return succeed(
+        with_leftovers(
+            dismiss(context, others, keep=keep), *after_reseed(model, reseed, context.now)
+        ),
+        seed,
+        reseed.generation,
+        highest_revision=max(record.highest_revision, view.latest.revision),
+        **history,
+    )
+
+
+def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
+    chosen = reseed.chosen
+    assert chosen is not None
+    revision = committed_revision(chosen.revision, chosen.tail)
+    return Reseeded(
+        generation=reseed.generation,
+        at=model.unix_time(now),
+        why=reseed.why,
+        member=seed.name,
+        revision=revision,
+        bump=chosen.bump,
+        highest_revision=max(model.record.highest_revision, revision),
+        proven=reseed.proven,
+        by_operator=reseed.by_operator,
+        past=_past(model, seed),
+        backup=reseed.point.name if reseed.point is not None else "",
+        survivor_revision=reseed.survivor_revision,
+        log_fault=reseed.log_fault,
+        unacknowledged=True,
+    )
+
+
+def _rollback(
+    model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
+) -> Restored:
+    assert reseed.chosen is not None
+    return Restored(
+        generation=reseed.generation,
+        at=model.unix_time(now),
+        source=point.name,
+        taken_at=point.taken_at,
+        revision=point.revision,
+        bump=reseed.chosen.bump,
+        highest_revision=model.record.highest_revision,
+        why=reseed.why,
+        by_operator=reseed.by_operator,
+        member=seed.name,
+        past=_past(model, seed),
+        before=reseed.before,
+        details=reseed.details,
+    )
+
+
+def _past(model: Model, seed: Member) -> tuple[str, ...]:
+    """Where the members' data is, the seed's own among it."""
+    return left_behind((seed, *(m for m in model.record.members if m.name != seed.name)))

@@ -1,0 +1,22 @@
+"""TODO."""
+
+from __future__ import annotations
+
+import math
+
+from attrs import frozen
+
+from etcdmesos.protocol.orders import CertificateReport
+
+
+@frozen(kw_only=True)
+class CertificateView:
+    """What one executor has reported about its certificates."""
+
+    epoch: int
+    """The view is void in a later epoch, because another scheduler may have renewed them."""
+    report: CertificateReport | None = None
+    clock_offset: float = 0.0
+    """The agent's clock was this many seconds ahead when the report arrived."""
+    asked_at: float = -math.inf
+    times_asked: int = 0
