@@ -582,7 +582,10 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "take_way_in": "take_upload_target",
         "take_counted": "take_verified",
     },
-    "etcdmesos.cluster.state.views": {"Stage": "BackupStage", "SettingBack": "Rollback"},
+    "etcdmesos.cluster.state.backups": {
+        "Stage": "BackupStage",
+        "SettingBack": "etcdmesos.cluster.state.restore:Rollback",
+    },
     "etcdmesos.cluster.controller": {"GUARDS": "CONDITIONS"},
     "etcdmesos.cluster.health": {
         "FRESH_INTERVALS": "etcdmesos.cluster.queries.health:FRESH_INTERVALS",
@@ -621,7 +624,9 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     },
     "etcdmesos.cluster.state.reseed": {"Stage": "ReseedStage"},
     "etcdmesos.cluster.queries.quorum": {"doubtful": "may_still_serve"},
-    "etcdmesos.cluster.restore.stages": {"take_lent": "take_published"},
+    "etcdmesos.cluster.restore.stages": {
+        "take_lent": "etcdmesos.cluster.restore.observe:take_published"
+    },
     "etcdmesos.cluster.state.restore": {"Stage": "RestoreStage"},
     "etcdmesos.cluster.state.commands": {
         "CountBackup": "VerifyBackup",

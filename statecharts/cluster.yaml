@@ -213,9 +213,9 @@ automatic:
   - {source: restoring, dest: lost, conditions: [restore_over, all_gone], why: "the restore was abandoned, and all members are still dead"}
   - {source: restoring, dest: bootstrapping, conditions: [restore_over, never_served], why: "the restore was abandoned, but the scheduler does not fall back to an empty cluster"}
   - {source: restoring, dest: degraded, conditions: restore_over, why: "the restored member is serving, and the other members have not joined yet"}
-  - {source: bootstrapping, dest: healthy, conditions: all_well, why: all members are serving}
-  - {source: bootstrapping, dest: lost, conditions: all_gone, why: "all members have stopped, and at least one may have served clients"}
-  - {source: bootstrapping, dest: degraded, conditions: late_to_join, why: "the cluster has already served, so missing members are replaced"}
+  - {source: bootstrapping, dest: healthy, conditions: all_well, before: finish_bootstrap, why: all members are serving}
+  - {source: bootstrapping, dest: lost, conditions: all_gone, before: finish_bootstrap, why: "all members have stopped, and at least one may have served clients"}
+  - {source: bootstrapping, dest: degraded, conditions: late_to_join, before: finish_bootstrap, why: "the cluster has already served, so missing members are replaced"}
   - {source: [healthy, degraded, reconfiguring, reseeding], dest: lost, conditions: all_gone, why: no member is left}
   - {source: [healthy, degraded, reconfiguring], dest: restoring, conditions: restores, why: the cluster is being rolled back to a backup}
   - {source: [healthy, degraded, reconfiguring], dest: reseeding, conditions: reseeds, why: a reseed has started}

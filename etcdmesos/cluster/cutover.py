@@ -71,7 +71,6 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         unread_backup=None,
         restarted_intact={},
         reports={} if report is None else {report.task_id: report},
-        setback=(),
         comparison=ComparisonView(),
         backups=evolve(model.backups, due_at=context.now),
     )

@@ -39,8 +39,8 @@ def plan_offers(context: Context) -> Context:
     hosts = frozenset(member.host for member in due(context.model, context.now))
     asks = wanted or bool(hosts) or offers_wanted(context.model, context.now)
     asks = asks or leftovers.offers_wanted(context.model, context.now)
-    if wanted == (context.model.room_wanted_since is None):
-        context = context.update(room_wanted_since=context.now if wanted else None)
+    if wanted == (context.model.offer_search.room_wanted_since is None):
+        context = context.update_offer_search(room_wanted_since=context.now if wanted else None)
     context = _ask_again(_give_back(context, wanted, hosts), hosts)
     return _ask_why(_suppress_or_revive(context, asks))
 
@@ -88,8 +88,9 @@ def _give_back(context: Context, wanted: bool, hosts: Collection[str]) -> Contex
     staying = _staying(context) if wanted and context.model.offers else []
     crowded = _crowded(context.model) if wanted else {}
     ruled_out = _ruled_out(context, staying, crowded) if wanted else {}
-    if (ruled_out, crowded) != (context.model.ruled_out, context.model.crowded):
-        context = context.update(ruled_out=ruled_out, crowded=crowded)
+    search = context.model.offer_search
+    if (ruled_out, crowded) != (search.ruled_out, search.crowded):
+        context = context.update_offer_search(ruled_out=ruled_out, crowded=crowded)
     model, settings = context.model, context.model.settings
     if not model.offers and not model.unreturned:
         return context
@@ -121,10 +122,10 @@ def _ask_again(context: Context, hosts: frozenset[str]) -> Context:
     """Request offers again when members are to be restarted on `hosts`: Mesos does not repeat
     offers that were declined just before."""
     model = context.model
-    if hosts == model.awaited_hosts:
+    if hosts == model.offer_search.awaited_hosts:
         return context
-    more = hosts - model.awaited_hosts
-    context = context.update(awaited_hosts=hosts)
+    more = hosts - model.offer_search.awaited_hosts
+    context = context.update_offer_search(awaited_hosts=hosts)
     return context.emit(Revive()) if more and model.mesos.suppressed is False else context
 
 
@@ -159,7 +160,7 @@ def _staying(context: Context) -> list[Member]:
 def _crowded(model: Model) -> Mapping[str, tuple[str, ...]]:
     """By agent, the former members whose data made its present or last offer too small."""
     offers = [held.offer for held in model.offers.values()]
-    crowded = without(model.crowded, *(offer.agent_id for offer in offers))
+    crowded = without(model.offer_search.crowded, *(offer.agent_id for offer in offers))
     for agent in placement.lacking(offers, model.settings):
         if names := crowding(model, [offer for offer in offers if offer.agent_id == agent]):
             crowded[agent] = names
@@ -174,7 +175,7 @@ def _ruled_out(
     offers = [held.offer for held in model.offers.values()]
     more, unix = model.record.target_size - len(staying) > 1, model.unix_time(context.now)
     small = placement.lacking(offers, settings)
-    ruled_out = dict(model.ruled_out)
+    ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:
         broken = first_violated(settings.constraints, offer, staying, more_to_come=more)
         reason = small.get(offer.agent_id) or str(broken or "")
@@ -207,4 +208,6 @@ def _may_serve(model: Model, offer_id: str, staying: Sequence[Member]) -> bool:
     occupied = any(member.agent_id == agent_id for member in there)
     if occupied and model.settings.single_instance_per_agent:
         return False
-    return agent_id not in model.ruled_out and agent_id not in model.agents_of_the_past()
+    return (
+        agent_id not in model.offer_search.ruled_out and agent_id not in model.agents_of_the_past()
+    )

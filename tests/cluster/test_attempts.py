@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.placement import Attempts
 from tests.cluster import make
 
@@ -12,7 +13,7 @@ def waits(count: int, lasting: float) -> list[float]:
     """How long is waited after each of `count` failures, of attempts that last so long."""
     attempts, now, found = Attempts(), 1000.0, []
     for _ in range(count):
-        attempts = attempts.failing(SETTINGS, now)
+        attempts = attempts.failing(Reason(Code.ALL_MEMBERS_DIED), SETTINGS, now)
         found.append(attempts.until - now)
         now = attempts.until + lasting
     return found

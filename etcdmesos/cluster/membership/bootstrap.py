@@ -28,6 +28,7 @@ from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
 from etcdmesos.cluster.safety.origin import wait_for_target
+from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.commands import Command, Launch
 from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.elections import Terms
@@ -70,6 +71,11 @@ def plan_bootstrap(context: Context) -> Context:
     return context if _has_quorum_left(context.model) else _treat_as_served(context)
 
 
+def finish_bootstrap(context: Context) -> Context:
+    """Forget the bootstrap's waits and failures, now that the cluster has served."""
+    return context.update(bootstrap=BootstrapView())
+
+
 def gathering(model: Model, now: float) -> bool:
     """Whether offers are wanted at `now`, for all members of a new cluster or for the one member
     that restores a backup."""
@@ -84,30 +90,32 @@ def gathering(model: Model, now: float) -> bool:
         return launching and now >= model.restoring.again_at
     if record.unended_backups or (model.backups.failures and wait_for_target(model, now)):
         return False
-    return awaits(record, Origin.EMPTY) and now >= model.retry_at
+    return awaits(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
 
 
 def _gather(context: Context) -> Context:
     model, now = context.model, context.now
     if not gate.allows(model, BootstrapEmpty(), now):
-        return context.update(gang_since=None)
-    if now < model.retry_at:
-        return context.wake_by(model.retry_at)
+        return context.update_bootstrap(holding_since=None)
+    if now < model.bootstrap.retry_at:
+        return context.wake_by(model.bootstrap.retry_at)
     settings = model.settings
     size = model.record.target_size
     fitting = room(model, size, now)
     if not fitting:
-        return context.update(gang_since=None)  # plan_offers declines what is not needed
+        return context.update_bootstrap(
+            holding_since=None
+        )  # plan_offers declines what is not needed
     if fitting == size:
         return _launch(context, places_for(model, usable(model, now), size, now))
-    since = now if model.gang_since is None else model.gang_since
+    since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # The same sum as for the timer: a difference could be rounded down, and never reach the limit.
     if now < since + settings.gang_limit:
-        return context.update(gang_since=since).wake_by(since + settings.gang_limit)
+        return context.update_bootstrap(holding_since=since).wake_by(since + settings.gang_limit)
     return _let_others_try(context, (_shortfall(model, fitting, now), *_of_the_quota(model)))
 
 
-def _let_others_try(context: Context, setback: tuple[Reason, ...]) -> Context:
+def _let_others_try(context: Context, failure: tuple[Reason, ...]) -> Context:
     """Ask for no offers for a while; plan_offers declines all.
 
     Otherwise several new clusters, each holding offers for some of its members, would wait for each
@@ -116,11 +124,11 @@ def _let_others_try(context: Context, setback: tuple[Reason, ...]) -> Context:
     decline offers is not enough: those agents would be offered one by one, and shared out again.
     """
     model, settings = context.model, context.model.settings
-    times = model.gangs_in_vain + 1
+    times = model.bootstrap.shortfalls + 1
     most = doubling(settings.gather_again, max(settings.gather_again, settings.refuse), times)
     again_at = context.now + apart(most, model.record.framework_id, model.record.epoch, times)
-    return context.update(
-        gang_since=None, gangs_in_vain=times, retry_at=again_at, setback=setback
+    return context.update_bootstrap(
+        holding_since=None, shortfalls=times, retry_at=again_at, last_failure=failure
     ).wake_by(again_at)
 
 
@@ -191,8 +199,7 @@ def launch_gang(
     return context.update(
         record=record,
         offers={i: held for i, held in model.offers.items() if i not in used},
-        gang_since=None,
-        gangs_in_vain=0,
+        bootstrap=evolve(model.bootstrap, holding_since=None, shortfalls=0),
         attempt_since=context.now,
         attempt_taken_over=False,
         counters=evolve(counters, launched=counters.launched + len(members)),
@@ -285,12 +292,10 @@ def _give_up(context: Context, reason: Reason) -> Context:
         for task in member.tasks
         if (status := model.tasks.get(task.id)) is not None and status.dead
     ]
-    setback = (reason, *ends[:1])
+    context = context.update_bootstrap(last_failure=(reason, *ends[:1]))
     agent_failures = back_off_from_failed(model, context.now)
     members = tuple(advance(m, "removal_begun") for m in model.record.members)
-    context = context.update(agent_failures=agent_failures, setback=setback).update_record(
-        members=members
-    )
+    context = context.update(agent_failures=agent_failures).update_record(members=members)
     return _finish_giving_up(context)
 
 
@@ -321,8 +326,8 @@ def _finish_giving_up(context: Context) -> Context:
     return (
         leave_volumes(context, model.record.members, disposable=True)
         .update_record(members=(), failed_attempts=attempts, cluster_id="")
+        .update_bootstrap(retry_at=context.now + wait)
         .update(
-            retry_at=context.now + wait,
             views={},
             terms=Terms(),
             kills=without(model.kills, *ended),

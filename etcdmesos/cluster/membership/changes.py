@@ -144,11 +144,12 @@ def _finish_promotion(
     if not entry.learner:
         promoted = advance(member, "seen_voting")
         view = evolve(model.view(member.name), probe_at=context.now)
+        attempts = evolve(model.attempts, last_failure=())
         return (
             forget_failures(context)
             .update_record(change=None)
             .update_member(promoted)
-            .update(views={**model.views, member.name: view}, setback=())
+            .update(views={**model.views, member.name: view}, attempts=attempts)
         )
     since = model.joining_since.get(member.name, context.now)
     late = context.now - since >= learner_limit(model)

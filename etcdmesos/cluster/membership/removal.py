@@ -96,10 +96,10 @@ def _count_attempt(context: Context, member: Member) -> Context:
     ends = [of_an_end(member.name, status) for status in heard if status.dead]
     about = {"said": heard[-1].complaint} if heard and heard[-1].complaint else {}
     never = Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **about)
-    setback = (ends[-1] if ends else never,)
+    failure = ends[-1] if ends else never
     if member.role is Role.LEARNER:
         context = count_failure(context)
-    return context.update(attempts=model.attempts.failing(settings, context.now), setback=setback)
+    return context.update(attempts=model.attempts.failing(failure, settings, context.now))
 
 
 def _failure(member: Member) -> Failure:

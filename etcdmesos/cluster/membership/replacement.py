@@ -103,7 +103,9 @@ def learner_limit(model: Model) -> float:
     After one that was too slow, the next gets ten times as long for that, as the network or the
     disks may allow no more.
     """
-    too_slow = any(reason.code is Code.MEMBER_NEVER_SERVED for reason in model.setback)
+    too_slow = any(
+        reason.code is Code.MEMBER_NEVER_SERVED for reason in model.attempts.last_failure
+    )
     return model.settings.learner_limit + copy_seconds(model) * (10 if too_slow else 1)
 
 

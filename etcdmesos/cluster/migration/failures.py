@@ -41,4 +41,4 @@ def stopped(model: Model) -> Reason | None:
     failures, record = model.adoption.failed_learners, model.record
     if failures < ATTEMPTS or not _exchanges(record) or len(record.members) < record.target_size:
         return None
-    return Reason(Code.ADOPTION_STOPPED, failures=failures, because=model.setback)
+    return Reason(Code.ADOPTION_STOPPED, failures=failures, because=model.attempts.last_failure)

@@ -72,7 +72,7 @@ def take_subscription(context: Context) -> Context:
         ),
         offers={},
         unreturned={},
-        gang_since=None,
+        bootstrap=evolve(context.model.bootstrap, holding_since=None),
         ask_for_gone_at=context.now,
     )
     if context.model.record.framework_id != event.framework_id:
@@ -108,7 +108,7 @@ def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) ->
         ),
         offers={},
         unreturned={},
-        gang_since=None,
+        bootstrap=evolve(context.model.bootstrap, holding_since=None),
     )
 
 
@@ -132,7 +132,7 @@ def give_up_framework(context: Context) -> Context:
 def framework_removed(context: Context, message: str) -> Context:
     """There is no such framework any more, nor any task of it."""
     gone = MesosLink(number=context.model.mesos.number, removed=True, reason=message)
-    return context.update(mesos=gone, offers={}, unreturned={}, gang_since=None)
+    return context.update(mesos=gone, offers={}, unreturned={}).update_bootstrap(holding_since=None)
 
 
 def stop(context: Context) -> Context:

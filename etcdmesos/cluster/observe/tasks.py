@@ -21,7 +21,7 @@ from etcdmesos.cluster.queries.members import dead_names, silent_for
 from etcdmesos.cluster.queries.missing_data import found_no_data
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.stale_record import is_newer, member_name
-from etcdmesos.cluster.reason import of_an_end
+from etcdmesos.cluster.reason import Reason, of_an_end
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without
@@ -323,8 +323,13 @@ def explain_end(context: Context, member: str, status: TaskStatus, words: str) -
     if model.tasks.get(status.task_id) == status:
         context = context.update(tasks={**model.tasks, status.task_id: explained})
     before, after = of_an_end(member, status), of_an_end(member, explained)
-    setback = tuple(after if reason == before else reason for reason in model.setback)
-    return context.update(setback=setback)
+
+    def with_words(failure: tuple[Reason, ...]) -> tuple[Reason, ...]:
+        return tuple(after if reason == before else reason for reason in failure)
+
+    attempts = evolve(model.attempts, last_failure=with_words(model.attempts.last_failure))
+    context = context.update_bootstrap(last_failure=with_words(model.bootstrap.last_failure))
+    return context.update(attempts=attempts)
 
 
 def _look_at_once(context: Context, member: Member) -> Context:

@@ -67,7 +67,7 @@ def excluded(model: Model, count: int, now: float) -> dict[str, str]:
     withheld = without(model.mesos.state.withheld, *offering) if model.mesos.state else {}
     # Nothing would help an agent that has a member.
     taken = [m.agent_id for m in model.record.members if settings.single_instance_per_agent]
-    return without({**withheld, **model.ruled_out, **held}, *taken)
+    return without({**withheld, **model.offer_search.ruled_out, **held}, *taken)
 
 
 def _staying(model: Model) -> tuple[Member, ...]:

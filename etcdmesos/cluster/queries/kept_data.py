@@ -22,13 +22,15 @@ def kept_data_hosts(model: Model) -> dict[str, str]:
 
 def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     """Return the former members whose data keeps a new member off a suitable agent."""
-    crowded = [(name, agent) for agent, names in model.crowded.items() for name in names]
+    crowded = [
+        (name, agent) for agent, names in model.offer_search.crowded.items() for name in names
+    ]
     if out_of_capacity(model, now):
         # An agent that has nothing left makes no offers.
         crowded += [
             (name, agent)
             for name, agent in running_leftovers(model)
-            if agent not in model.ruled_out
+            if agent not in model.offer_search.ruled_out
         ]
     kept = kept_data_hosts(model).keys() - {x.name for x in model.record.leftovers if x.released}
     occupied = _agents_of_members(model)
@@ -37,7 +39,7 @@ def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
 
 def out_of_capacity(model: Model, now: float) -> bool:
     """Return whether a new member still has no agent after all agents had time to make offers."""
-    since = model.room_wanted_since
+    since = model.offer_search.room_wanted_since
     return since is not None and now >= since + 2 * model.settings.refuse
 
 

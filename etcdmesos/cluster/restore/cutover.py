@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.cutover import left_behind, succeed
 from etcdmesos.cluster.leftovers.choice import after_restore
+from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
 from etcdmesos.cluster.state.restore import (
@@ -36,7 +37,7 @@ def flip(context: Context, restore: Restore, seed: Member) -> Context:
         restore=None,
         lost_members=(),
         restores=history,
-    ).update(restoring=RestoreView(), setback=())
+    ).update(restoring=RestoreView(), bootstrap=BootstrapView())
 
 
 def _told(context: Context, restore: Restore, seed: Member) -> Restored:

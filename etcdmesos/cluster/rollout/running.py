@@ -82,7 +82,7 @@ def begin(context: Context, *, without_backup: bool = False) -> Context:
     began = model.unix_time(context.now)
     context = context.update(settings=model.settings, flags=model.flags)
     # What made an earlier one stop says nothing of this one.
-    context = context.update(attempts=Attempts(), setback=())
+    context = context.update(attempts=Attempts())
     return context.update_record(
         rollout=Rollout(began=began, goal=goal, former=former, without_backup=without_backup)
     )
@@ -220,8 +220,8 @@ def _trouble(model: Model) -> str:
     rollout = model.record.rollout
     if rollout is not None and rollout.undone:
         return objection_to_undo(model)
-    if model.attempts.failures >= TRIES and model.setback:
-        return sentence([model.setback[0]])
+    if model.attempts.failures >= TRIES and model.attempts.last_failure:
+        return sentence([model.attempts.last_failure[0]])
     for member in model.record.members:
         # It was restarted on its data, and has ended again.
         leaves = member.name == departing(model.record)

@@ -13,9 +13,9 @@ from typing import Any, Self, TypeVar
 from attrs import evolve, field, frozen
 
 from etcdmesos.change_log.model import Follower
-from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.backups import BackupView, CheckView, DrillView, EndingsView
+from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.certificates import CertificateView
 from etcdmesos.cluster.state.closure import ClosingView
 from etcdmesos.cluster.state.contender import Contender
@@ -26,7 +26,7 @@ from etcdmesos.cluster.state.elections import Terms
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.leftovers import LeftoverView
 from etcdmesos.cluster.state.migration import AdoptionView
-from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place, Shortage
+from etcdmesos.cluster.state.placement import AgentFailures, Attempts, OfferSearch, Place, Shortage
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
@@ -369,17 +369,11 @@ class Model(Stateful):
     """By task id."""
     mesos: MesosLink = MesosLink()
     offers: Mapping[str, HeldOffer] = {}
-    awaited_hosts: frozenset[str] = frozenset()
-    """Addresses of agents whose offers were requested, to restart members there."""
+    offer_search: OfferSearch = field(factory=OfferSearch)
     unreturned: Mapping[str, float] = {}
     """Offers whose use or return failed, and when to decline them: the master still counts them as
     ours."""
-    gang_since: float | None = None
-    """Since when offers have been held for all members of a new cluster."""
-    gangs_in_vain: int = 0
-    """How often in a row there were not enough offers for all members of a new cluster."""
-    setback: tuple[Reason, ...] = ()
-    """Why the last attempt to start the cluster, or to add a member, failed."""
+    bootstrap: BootstrapView = field(factory=BootstrapView)
     tasks: Mapping[str, TaskStatus] = {}
     """The last status of every known task."""
     views: Mapping[str, MemberView] = {}
@@ -428,22 +422,13 @@ class Model(Stateful):
     unexpected: frozenset[str] = frozenset()
     """Tasks and members' volumes that Mesos showed before the record had launched them."""
     attempt_since: float = 0.0
-    """When the bootstrap under way was launched, or taken over."""
+    """When this scheduler launched the first members, or took the cluster over.  The time that
+    members get to start counts from then, also after the bootstrap has ended."""
     attempt_taken_over: bool = False
     """Whether an earlier scheduler launched it, which may have died before it could record that a
     member had started."""
-    retry_at: float = 0.0
-    """When the next attempt to bootstrap may start."""
     agent_failures: Mapping[str, AgentFailures] = {}
     """Agents to avoid for a while, as a launch or a member failed there."""
-    ruled_out: Mapping[str, str] = {}
-    """While offers are wanted: agents whose last offer could not be used, and why (a constraint, or
-    too little of a resource)."""
-    crowded: Mapping[str, tuple[str, ...]] = {}
-    """Of these agents, those that would have room without the data of former members, with their
-    names."""
-    room_wanted_since: float | None = None
-    """Since when offers have been wanted for a new member; None while none are."""
     leftover_views: Mapping[str, LeftoverView] = {}
     """By task id."""
     short_of: Mapping[str, Shortage] = {}
@@ -573,6 +558,14 @@ class Context(StepContext[Model]):
     def update_record(self, **changes: Any) -> Self:
         """With these fields of the record replaced; the step will save it."""
         return self.update(record=evolve(self.model.record, **changes))
+
+    def update_bootstrap(self, **changes: Any) -> Self:
+        """Return the context with these fields of the bootstrap's view replaced."""
+        return self.update(bootstrap=evolve(self.model.bootstrap, **changes))
+
+    def update_offer_search(self, **changes: Any) -> Self:
+        """Return the context with these fields of the search for offers replaced."""
+        return self.update(offer_search=evolve(self.model.offer_search, **changes))
 
     def update_reseed(self, **changes: Any) -> Self:
         """With these fields of the recorded reseed replaced."""

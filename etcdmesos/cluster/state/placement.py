@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
+from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.statemachine.asking import doubling
@@ -96,12 +97,30 @@ class Attempts:
     """This many attempts failed in a row, each soon after the previous delay was over."""
     until: float = 0.0
     """No member is added before this time."""
+    last_failure: tuple[Reason, ...] = ()
+    """Why the last attempt failed.  It is cleared when a new member is promoted."""
 
-    def failing(self, settings: Settings, now: float) -> Attempts:
+    def failing(self, reason: Reason, settings: Settings, now: float) -> Attempts:
         """Return the attempts after another failure at `now`.
 
         The first failure is retried at once.  After that, the delay doubles.
         """
         failures = self.failures + 1 if now < self.until + settings.retry_most else 1
         wait = doubling(settings.retry_first, settings.retry_most, failures - 1)
-        return Attempts(failures=failures, until=now + wait)
+        return Attempts(failures=failures, until=now + wait, last_failure=(reason,))
+
+
+@frozen(kw_only=True)
+class OfferSearch:
+    """Which offers the scheduler is waiting for, and what the unusable ones have shown."""
+
+    awaited_hosts: frozenset[str] = frozenset()
+    """The addresses of agents whose offers were requested, to restart members there."""
+    room_wanted_since: float | None = None
+    """Since when offers have been wanted for a new member, or None while none are."""
+    ruled_out: Mapping[str, str] = {}
+    """By agent ID: why its last offer could not be used for a new member, such as a constraint or
+    too little of a resource."""
+    crowded: Mapping[str, tuple[str, ...]] = {}
+    """By the ID of an agent that is ruled out: the former members without whose data it would have
+    room."""

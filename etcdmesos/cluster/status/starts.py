@@ -44,8 +44,8 @@ def _causes(
             if earlier.state is TaskState.FAILED and earlier.uuid and earlier.cause:
                 yield Reason(Code.PREVIOUS_TASK_FAILED, said=earlier.cause)
             break
-    if model.setback and model.attempts.failures and member.role is Role.LEARNER:
-        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.setback)
+    if model.attempts.last_failure and model.attempts.failures and member.role is Role.LEARNER:
+        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.attempts.last_failure)
     launched_at = member.tasks[-1].launched_at
     if launched_at and model.unix_time(now) - launched_at >= SLOW_START:
         registered = status is not None and status.state is TaskState.STARTING

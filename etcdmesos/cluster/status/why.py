@@ -109,7 +109,7 @@ def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
         yield from _apart(model, now)
         yield from _found(model, assess(model, now), now)
         if model.record.failed_attempts:
-            yield from _before(model)
+            yield from _previous_attempt(model.bootstrap.last_failure)
 
 
 FOUND_WITHIN = 90.0
@@ -136,21 +136,21 @@ def _gathering(model: Model, now: float) -> Iterator[Reason]:
     if (reason := gate.blocker(model, BootstrapEmpty(), now)) is not None:
         yield reason
         return
-    if model.gangs_in_vain and not model.offers:
-        yield from model.setback
+    if model.bootstrap.shortfalls and not model.offers:
+        yield from model.bootstrap.last_failure
         return
-    if now < model.retry_at:
+    if now < model.bootstrap.retry_at:
         yield Reason(Code.BOOTSTRAP_BACKOFF, attempt=model.record.failed_attempts + 1)
     else:
         size = model.record.target_size
         placed, agents = offered.room(model, size, now), tally(offered.excluded(model, size, now))
         yield Reason(Code.WAITING_FOR_OFFERS, placed=placed, size=size, excluded=agents)
-    yield from _before(model)
+    yield from _previous_attempt(model.bootstrap.last_failure)
 
 
-def _before(model: Model) -> Iterator[Reason]:
-    if model.setback:
-        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.setback)
+def _previous_attempt(failure: tuple[Reason, ...]) -> Iterator[Reason]:
+    if failure:
+        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=failure)
 
 
 def _healthy(model: Model, now: float) -> Iterator[Reason]:
@@ -253,7 +253,7 @@ def _membership(model: Model, now: float) -> Iterator[Reason]:
     if (reason := blocked(model, now)) is not None:
         yield reason
         if len(model.record.members) < model.record.target_size:
-            yield from _before(model)
+            yield from _previous_attempt(model.attempts.last_failure)
     if model.membership.failure:
         yield Reason(Code.ETCD_REFUSED, said=model.membership.failure)
 
