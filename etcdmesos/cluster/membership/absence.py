@@ -1,4 +1,4 @@
-"""TODO."""
+"""This module resets the timer after which a voter that is cut off from the quorum is replaced."""
 
 from __future__ import annotations
 
@@ -6,6 +6,10 @@ from etcdmesos.cluster.state.model import Context, without
 
 
 def missed_anew(context: Context, name: str) -> Context:
-    """Reset the absence timer of the member `name`, which may answer from now on."""
-    since = context.model.apart_since
-    return context.update(apart_since=without(since, name)) if name in since else context
+    """Reset the absence timer of the member `name`, so that it has the full timeout to answer."""
+    cut_off_since = context.model.apart_since
+    return (
+        context.update(apart_since=without(cut_off_since, name))
+        if name in cut_off_since
+        else context
+    )

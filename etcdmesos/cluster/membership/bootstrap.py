@@ -1,11 +1,11 @@
-"""Starting a new cluster: all members at once, or none.
+"""This planner bootstraps a new cluster: it launches all members at once, or none.
 
-Offers are held until every member has a place.  Then the record is saved, with all members and a
-new cluster token, and all are launched together with the same `--initial-cluster`.
+It holds offers until every member has a placement.  Then it saves the record, with all members and
+a new cluster token, and launches them together with the same `--initial-cluster`.
 
-What must hold: a cluster that may have acknowledged a write is never thrown away.  So an attempt is
-given up only if a quorum of its members can never have run, or if all were seen to end and none to
-serve.  In all other cases it is a cluster, and its missing members are replaced.
+A cluster that may have acknowledged a write must never be discarded.  So an attempt is abandoned
+only if a quorum of its members can never have run, or if all were seen to exit and none to serve.
+In all other cases it counts as a cluster, and its missing members are replaced.
 """
 
 from __future__ import annotations
@@ -43,31 +43,39 @@ from etcdmesos.mesos.tasks import MAY_RUN, TaskState
 from etcdmesos.statemachine.asking import apart, doubling
 from etcdmesos.statemachine.context import SOON
 
-STOOD_STILL = 1.0
-"""Seconds after which a timer is late for no other reason."""
+SUSPENDED_AFTER_SECONDS = 1.0
+"""A timer that is later than this shows that the scheduler's process was suspended."""
 
 
 def plan_bootstrap(context: Context) -> Context:
-    """Gather places and launch all members, or give up the attempt under way if it is hopeless."""
+    """Collect offers and launch all members, or abandon the current attempt if it cannot
+    succeed."""
     members = context.model.record.members
     if not members:
-        return _gather(context)
+        return _collect_offers(context)
     if any(m.step is Step.REMOVING for m in members):
-        return _finish_giving_up(context)
+        return _finish_abandoning(context)
     reason, settings = hopeless(context.model, context.now), context.model.settings
-    limit = context.model.attempt_since + settings.bootstrap_limit
-    if reason and reason.code is Code.START_TIMEOUT and context.now > limit + STOOD_STILL:
-        # This process did: what the members have said meanwhile is still to be heard.
-        since = context.now + settings.watch_gap - settings.bootstrap_limit
-        return context.update(attempt_since=since).wake_by(context.now + settings.watch_gap)
+    deadline = context.model.attempt_since + settings.bootstrap_limit
+    if (
+        reason
+        and reason.code is Code.START_TIMEOUT
+        and context.now > deadline + SUSPENDED_AFTER_SECONDS
+    ):
+        # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
+        # Move the deadline to `watch_gap` seconds from now.
+        extended_since = context.now + settings.watch_gap - settings.bootstrap_limit
+        return context.update(attempt_since=extended_since).wake_by(
+            context.now + settings.watch_gap
+        )
     if reason and context.model.attempt_taken_over and context.model.mesos.state is None:
         # If the record was rolled back, the master lists later tasks of these members.
         return read_state(context, needed=True)
     if reason:
-        return _give_up(context, reason)
-    cut_off = all(_ended_unwatched(context.model, member) for member in members)
-    if context.now < limit and not cut_off:
-        return context.wake_by(limit)
+        return _abandon_attempt(context, reason)
+    all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
+    if context.now < deadline and not all_exited_unobserved:
+        return context.wake_by(deadline)
     return context if _has_quorum_left(context.model) else _treat_as_served(context)
 
 
@@ -77,14 +85,13 @@ def finish_bootstrap(context: Context) -> Context:
 
 
 def gathering(model: Model, now: float) -> bool:
-    """Whether offers are wanted at `now`, for all members of a new cluster or for the one member
-    that restores a backup."""
+    """Return whether offers are wanted to bootstrap a cluster, or to restore one from a backup."""
     record = model.record
     if record.members or not model.store.loaded:
         return False
     if record.restore is not None:
         if record.restore.stage is RestoreStage.CHOOSING:
-            # Members that were lost may be back with their data.
+            # Offers may show that the agents of lost members are back, with their data.
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
         return launching and now >= model.restoring.again_at
@@ -93,7 +100,8 @@ def gathering(model: Model, now: float) -> bool:
     return awaits(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
 
 
-def _gather(context: Context) -> Context:
+def _collect_offers(context: Context) -> Context:
+    """Hold offers until all members fit, and then launch them.  Back off after `gang_limit`."""
     model, now = context.model, context.now
     if not gate.allows(model, BootstrapEmpty(), now):
         return context.update_bootstrap(holding_since=None)
@@ -101,61 +109,71 @@ def _gather(context: Context) -> Context:
         return context.wake_by(model.bootstrap.retry_at)
     settings = model.settings
     size = model.record.target_size
-    fitting = room(model, size, now)
-    if not fitting:
-        return context.update_bootstrap(
-            holding_since=None
-        )  # plan_offers declines what is not needed
-    if fitting == size:
-        return _launch(context, places_for(model, usable(model, now), size, now))
+    capacity = room(model, size, now)
+    if not capacity:
+        # `plan_offers` declines the offers that are not needed.
+        return context.update_bootstrap(holding_since=None)
+    if capacity == size:
+        return _launch_new_generation(context, places_for(model, usable(model, now), size, now))
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
-    # The same sum as for the timer: a difference could be rounded down, and never reach the limit.
+    # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and
+    # would then be below the limit when the timer fires.
     if now < since + settings.gang_limit:
         return context.update_bootstrap(holding_since=since).wake_by(since + settings.gang_limit)
-    return _let_others_try(context, (_shortfall(model, fitting, now), *_of_the_quota(model)))
+    return _release_offers_and_back_off(
+        context, (_too_few_offers_reason(model, capacity, now), *_quota_reasons(model))
+    )
 
 
-def _let_others_try(context: Context, failure: tuple[Reason, ...]) -> Context:
-    """Ask for no offers for a while; plan_offers declines all.
+def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) -> Context:
+    """Stop requesting offers for a while, so that `plan_offers` declines all that are held.
 
     Otherwise several new clusters, each holding offers for some of its members, would wait for each
-    other for ever.  Mesos offers an agent to one framework at a time, and offers everything that is
-    free to a framework that asks again.  So it is enough that they ask at different moments.  To
-    decline offers is not enough: those agents would be offered one by one, and shared out again.
+    other forever.  Mesos offers an agent to one framework at a time, and offers everything that is
+    free to a framework that asks again.  So it is enough that they retry at different times.  Only
+    declining is not enough: the agents would be offered one by one, and be split among the clusters
+    again.
     """
     model, settings = context.model, context.model.settings
-    times = model.bootstrap.shortfalls + 1
-    most = doubling(settings.gather_again, max(settings.gather_again, settings.refuse), times)
-    again_at = context.now + apart(most, model.record.framework_id, model.record.epoch, times)
+    shortfalls = model.bootstrap.shortfalls + 1
+    max_delay = doubling(
+        settings.gather_again, max(settings.gather_again, settings.refuse), shortfalls
+    )
+    retry_at = context.now + apart(
+        max_delay, model.record.framework_id, model.record.epoch, shortfalls
+    )
     return context.update_bootstrap(
-        holding_since=None, shortfalls=times, retry_at=again_at, last_failure=failure
-    ).wake_by(again_at)
+        holding_since=None, shortfalls=shortfalls, retry_at=retry_at, last_failure=failure
+    ).wake_by(retry_at)
 
 
-def _shortfall(model: Model, fitting: int, now: float) -> Reason:
-    """Why there was not enough room for all members in time."""
+def _too_few_offers_reason(model: Model, capacity: int, now: float) -> Reason:
+    """Return the reason that reports that offers were enough for only `capacity` members."""
     size = model.record.target_size
-    agents = tally(excluded(model, size, now))
-    return Reason(Code.TOO_FEW_OFFERS, placed=fitting, size=size, excluded=agents)
+    excluded_agents = tally(excluded(model, size, now))
+    return Reason(Code.TOO_FEW_OFFERS, placed=capacity, size=size, excluded=excluded_agents)
 
 
-def _of_the_quota(model: Model) -> Iterator[Reason]:
-    """That the offers held are all that the role's quota leaves.
+def _quota_reasons(model: Model) -> Iterator[Reason]:
+    """Yield a reason if the held offers use up the remaining quota of the role.
 
-    Mesos offers that on one agent, if it has as much, so members never find places on several.
+    Mesos offers all of the remaining quota on one agent if it can, so the members never get offers
+    of several agents.
     """
     offered = sums(r for held in model.offers.values() for r in held.offer.resources)
     amounts = {"cpus": offered.cpus, "mem": offered.mem, "disk": offered.disk}
-    left = model.mesos.state.quota_left if model.mesos.state is not None else {}
+    remaining_quota = model.mesos.state.quota_left if model.mesos.state is not None else {}
     for name, amount in amounts.items():
-        if amount and name in left and round(left[name] * 1000) == amount:
+        if amount and name in remaining_quota and round(remaining_quota[name] * 1000) == amount:
             role, size = model.settings.role, model.record.target_size
-            yield Reason(Code.QUOTA_ENDS, role=role, amount=f"{name} {left[name]:g}", size=size)
+            yield Reason(
+                Code.QUOTA_ENDS, role=role, amount=f"{name} {remaining_quota[name]:g}", size=size
+            )
             return
 
 
-def _launch(context: Context, places: tuple[Place, ...]) -> Context:
-    """Record all members of a new generation, then launch them all."""
+def _launch_new_generation(context: Context, places: tuple[Place, ...]) -> Context:
+    """Save all members of a new generation in the record, and launch them."""
     generation = context.model.record.next_generation
     return launch_gang(context, places, generation, generation=generation).wake_by(
         context.now + context.model.settings.bootstrap_limit
@@ -163,42 +181,42 @@ def _launch(context: Context, places: tuple[Place, ...]) -> Context:
 
 
 def launch_gang(
-    context: Context, places: tuple[Place, ...], of_generation: int, **recorded: Any
+    context: Context, places: tuple[Place, ...], member_generation: int, **record_changes: Any
 ) -> Context:
-    """Record new members at `places`, in a generation that is used for the first time, and launch
-    them together.
+    """Save a new member for each of `places` in the record, and launch them all together.
 
-    `recorded` are other fields of the record to change in the same save.
+    `member_generation` must never have been used.  `record_changes` are other fields of the record
+    to change in the same save.
     """
     model = context.model
     record, settings = model.record, model.settings
-    unix, given = model.unix_time(context.now), current_launch_config(record, settings)
+    unix_time, launch_config = model.unix_time(context.now), current_launch_config(record, settings)
     members = tuple(
-        new_member(place, number, of_generation, settings, unix, given)
+        new_member(place, number, member_generation, settings, unix_time, launch_config)
         for number, place in enumerate(places, record.next_member)
     )
     record = evolve(
         record,
-        attempted_generation=of_generation,
+        attempted_generation=member_generation,
         members=members,
         next_member=record.next_member + len(members),
-        **recorded,
+        **record_changes,
     )
-    by_agent: dict[tuple[str, ...], list[tuple[Member, Place]]] = {}
+    by_offer_ids: dict[tuple[str, ...], list[tuple[Member, Place]]] = {}
     for member, place in zip(members, places, strict=True):
-        by_agent.setdefault(place.offer_ids, []).append((member, place))
+        by_offer_ids.setdefault(place.offer_ids, []).append((member, place))
     launches: list[Command] = [
         Launch(
             offer_ids=offer_ids,
             tasks=tuple(server_task(m, p, record, settings) for m, p in pairs),
         )
-        for offer_ids, pairs in by_agent.items()
+        for offer_ids, pairs in by_offer_ids.items()
     ]
-    used = {offer_id for offer_ids in by_agent for offer_id in offer_ids}
+    used_offer_ids = {offer_id for offer_ids in by_offer_ids for offer_id in offer_ids}
     counters = model.counters
     return context.update(
         record=record,
-        offers={i: held for i, held in model.offers.items() if i not in used},
+        offers={i: held for i, held in model.offers.items() if i not in used_offer_ids},
         bootstrap=evolve(model.bootstrap, holding_since=None, shortfalls=0),
         attempt_since=context.now,
         attempt_taken_over=False,
@@ -207,53 +225,66 @@ def launch_gang(
 
 
 def hopeless(model: Model, now: float) -> Reason | None:
-    """Why the attempt under way has to be given up; None when it must not be.
+    """Return why the current bootstrap attempt must be abandoned, or None if it must be kept.
 
-    That is safe: without a quorum of started members the cluster never acknowledged a write, and if
-    all were seen to end and none to serve, no client was told about it.
+    Abandoning it loses no data.  Without a quorum of started members, the cluster never
+    acknowledged a write.  If all members were seen to exit and none to serve, no client has learned
+    of the cluster.
     """
     record = model.record
     if not record.members or record.served:
         return None
     size = len(record.members)
-    if sum(_out_of_sight(model, m) for m in record.members) >= quorum(size):
+    if sum(_may_have_served_unobserved(model, m) for m in record.members) >= quorum(size):
         return None
     if all(model.ended(m) for m in record.members):
         return Reason(Code.ALL_MEMBERS_DIED)
     started = sum(m.step in (Step.JOINING, Step.VOTER) for m in record.members)
     if started >= quorum(size):
         return None
-    waiting = sum(m.step is Step.LAUNCHING and not model.ended(m) for m in record.members)
-    if started + waiting < quorum(size):
+    launching = sum(m.step is Step.LAUNCHING and not model.ended(m) for m in record.members)
+    if started + launching < quorum(size):
         return Reason(Code.TOO_FEW_STARTED, started=started, size=size)
-    limit = model.settings.bootstrap_limit
-    if now >= model.attempt_since + limit:
-        return Reason(Code.START_TIMEOUT, started=started, size=size, seconds=limit)
+    timeout = model.settings.bootstrap_limit
+    if now >= model.attempt_since + timeout:
+        return Reason(Code.START_TIMEOUT, started=started, size=size, seconds=timeout)
     return None
 
 
 def _has_quorum_left(model: Model) -> bool:
-    """Whether the members that are left can still become the cluster, or already are."""
+    """Return whether the cluster has served, or its remaining members can still form a quorum."""
     members = model.record.members
-    away = model.out_of_reach.keys()
-    left = [m for m in members if not model.ended(m) and away.isdisjoint(t.id for t in m.tasks)]
-    return model.record.served or len(left) >= quorum(len(members))
+    unreachable_tasks = model.out_of_reach.keys()
+    remaining = [
+        m
+        for m in members
+        if not model.ended(m) and unreachable_tasks.isdisjoint(t.id for t in m.tasks)
+    ]
+    return model.record.served or len(remaining) >= quorum(len(members))
 
 
-def _out_of_sight(model: Model, member: Member) -> bool:
-    """Whether `member` may have served, and nobody can say."""
+def _may_have_served_unobserved(model: Model, member: Member) -> bool:
+    """Return whether `member` may have served without this scheduler seeing it."""
     states = {status.state for status in statuses(model, member) if not status.uuid}
     if member.step is not Step.LAUNCHING:
-        return not states.isdisjoint({*MAY_RUN, TaskState.GONE}) or _ended_unwatched(model, member)
-    if member.volume and _ended_unwatched(model, member):
-        return True  # a record that was rolled back lacks its start, so the volume must be read
-    # If its agent is there and does not know the task, it was never launched.
+        return not states.isdisjoint({*MAY_RUN, TaskState.GONE}) or _exited_unobserved(
+            model, member
+        )
+    if member.volume and _exited_unobserved(model, member):
+        # A record that was rolled back does not show that the member started.  Only its volume can.
+        return True
+    # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
+    # and does not know the task, the task was never launched.
     return model.attempt_taken_over and not states.isdisjoint(MAY_RUN)
 
 
-def _ended_unwatched(model: Model, member: Member) -> bool:
-    """Whether it ended as by a power cut: under an earlier scheduler, and without a word of its
-    executor.  etcd takes writes a moment before an executor says that it serves."""
+def _exited_unobserved(model: Model, member: Member) -> bool:
+    """Return whether a task that an earlier scheduler launched is gone without an executor's
+    report.
+
+    That happens in a power cut.  The member may have data even so, because etcd accepts writes a
+    moment before its executor reports that it serves.
+    """
     return model.attempt_taken_over and any(
         status.silent_end
         or status.state is TaskState.GONE_BY_OPERATOR
@@ -264,79 +295,80 @@ def _ended_unwatched(model: Model, member: Member) -> bool:
 
 
 def _volume_exists(model: Model, member: Member) -> bool:
-    """Whether an agent has the member's volume, which shows that its launch reached Mesos."""
+    """Return whether an agent has the member's volume, which shows that Mesos got the launch."""
     agents = model.mesos.state.idle_volumes if model.mesos.state is not None else ()
-    wanted = model.record.claim_of(member.name).volume_id
-    return any(volume_id(volume) == wanted for agent in agents for volume in agent.resources)
+    own_volume_id = model.record.claim_of(member.name).volume_id
+    return any(volume_id(volume) == own_volume_id for agent in agents for volume in agent.resources)
 
 
 def _treat_as_served(context: Context) -> Context:
-    """From now on it is a cluster without a quorum: its members are started again where they left
-    data, and nothing empty takes their place."""
-    model, fid = context.model, context.model.record.framework_id
+    """Treat the bootstrap attempt as a cluster that has served and then lost its quorum.
+
+    Its members are then restarted with the data that they left, and no empty cluster replaces them.
+    """
+    model, framework_id = context.model, context.model.record.framework_id
     members = tuple(
-        evolve(advance(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(fid))
-        if _out_of_sight(model, m)
+        evolve(advance(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(framework_id))
+        if _may_have_served_unobserved(model, m)
         else m
         for m in model.record.members
     )
     return context.update_record(served=True, members=members).wake_by(context.now + SOON)
 
 
-def _give_up(context: Context, reason: Reason) -> Context:
-    """Record that the attempt is over, before any of its tasks is killed."""
+def _abandon_attempt(context: Context, reason: Reason) -> Context:
+    """Save that the bootstrap attempt is abandoned.  Its tasks are killed only after that."""
     model = context.model
-    ends = [
+    exit_reasons = [
         of_an_end(member.name, status)
         for member in model.record.members
         for task in member.tasks
         if (status := model.tasks.get(task.id)) is not None and status.dead
     ]
-    context = context.update_bootstrap(last_failure=(reason, *ends[:1]))
+    context = context.update_bootstrap(last_failure=(reason, *exit_reasons[:1]))
     agent_failures = back_off_from_failed(model, context.now)
     members = tuple(advance(m, "removal_begun") for m in model.record.members)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
-    return _finish_giving_up(context)
+    return _finish_abandoning(context)
 
 
 def back_off_from_failed(model: Model, now: float) -> Mapping[str, AgentFailures]:
-    """The agents to avoid, including those on which a member of this attempt failed."""
-    failed: dict[str, frozenset[int]] = {}
+    """Return `agent_failures` plus the agents on which a new member exited or never started."""
+    ports_by_agent: dict[str, frozenset[int]] = {}
     for member in model.record.members:
         if model.ended(member) or member.step is Step.LAUNCHING:
-            others = failed.get(member.agent_id, frozenset())
-            failed[member.agent_id] = others | member.ports
-    return back_off_from(model.agent_failures, failed, Failure.LAUNCH, model.settings, now)
+            other_ports = ports_by_agent.get(member.agent_id, frozenset())
+            ports_by_agent[member.agent_id] = other_ports | member.ports
+    return back_off_from(model.agent_failures, ports_by_agent, Failure.LAUNCH, model.settings, now)
 
 
-def _finish_giving_up(context: Context) -> Context:
-    """Once every task of the attempt has ended or is out of reach, forget it, and wait before the
-    next one.
+def _finish_abandoning(context: Context) -> Context:
+    """Forget the abandoned attempt once its tasks are dead or unreachable, and schedule a retry.
 
-    Tasks out of reach are not waited for: their generation never served, they cannot join another
-    one, and they are killed when they come back.
+    Unreachable tasks are not waited for.  Their generation never served, they cannot join another
+    one, and they are killed when they return.
     """
     model = context.model
     if not nobody_vouched_for(model):
         return context
     attempts = model.record.failed_attempts + 1
     settings = model.settings
-    wait = doubling(settings.retry_first, settings.retry_most, attempts)
-    ended = [task.id for member in model.record.members for task in member.tasks]
+    delay = doubling(settings.retry_first, settings.retry_most, attempts)
+    task_ids = [task.id for member in model.record.members for task in member.tasks]
     return (
         leave_volumes(context, model.record.members, disposable=True)
         .update_record(members=(), failed_attempts=attempts, cluster_id="")
-        .update_bootstrap(retry_at=context.now + wait)
+        .update_bootstrap(retry_at=context.now + delay)
         .update(
             views={},
             terms=Terms(),
-            kills=without(model.kills, *ended),
+            kills=without(model.kills, *task_ids),
         )
-        .wake_by(context.now + wait)
+        .wake_by(context.now + delay)
     )
 
 
 def nobody_vouched_for(model: Model) -> bool:
-    """Whether every task on record has ended, or is out of reach according to Mesos."""
+    """Return whether Mesos reports every task of every member as dead or unreachable."""
     statuses = [model.tasks.get(task.id) for m in model.record.members for task in m.tasks]
     return all(status is not None and (status.dead or status.out_of_reach) for status in statuses)

@@ -1,8 +1,8 @@
-"""Completes the change of membership under way: requests it until etcd's list shows it, or gives
-up.
+"""This planner completes the membership change that is in progress, or abandons it.
 
-Requests can fail, or be carried out although the answer is lost.  So the list is read again after
-each: only the list says whether the change took place.  Which change is due is decided elsewhere.
+A request can fail, or take effect although its answer is lost.  Only etcd's member list shows
+whether the change took place, so the list is read again after each request.  `next_change.py`
+decides which change is due.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from attrs import evolve
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.removal import forget
-from etcdmesos.cluster.membership.replacement import learner_limit
+from etcdmesos.cluster.membership.replacement import learner_timeout
 from etcdmesos.cluster.migration.failures import forget_failures
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.health import Assessment
@@ -35,44 +35,43 @@ from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Step
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.etcd.members import ListedMember, MemberList
 
-# Taking a removed member off the record, and learning from its end about its agent.
+MAX_ADD_ATTEMPTS = 4
+"""After this many failed attempts to add a learner, another placement is tried."""
 
 
-ADD_ATTEMPTS = 4
-"""After this many failed attempts to add a learner, another place is tried."""
+def continue_change(
+    context: Context, change: Change, listing: MemberList, state: Assessment
+) -> Context:
+    """Complete the saved `change` if etcd's member list shows it, or else request it from etcd."""
+    return _CONTINUE_BY_KIND[change.kind](context, change, listing, state)
 
 
-def finish(context: Context, change: Change, listing: MemberList, state: Assessment) -> Context:
-    """Complete `change`, which is on record, if `listing` shows it; else request it (again)."""
-    return _FINISH[change.kind](context, change, listing, state)
+def request_member_list(context: Context, state: Assessment) -> Context:
+    """Request etcd's member list from a member that serves."""
+    return context.ask(ListMembers(**_member_to_contact(context.model, state).reached))
 
 
-def ask_for_the_list(context: Context, state: Assessment) -> Context:
-    """Read etcd's list."""
-    return context.ask(ListMembers(**_through(context.model, state).reached))
-
-
-def ask_to_add(context: Context, member: Member, state: Assessment) -> Context:
-    """Have `member`, which is on record, added to etcd's list."""
-    through = _through(context.model, state)
-    command = AddLearner(member=member.name, peer_url=member.peer_url, **through.reached)
+def request_add_learner(context: Context, member: Member, state: Assessment) -> Context:
+    """Ask etcd to add `member` as a learner.  The member must already be in the record."""
+    contact = _member_to_contact(context.model, state)
+    command = AddLearner(member=member.name, peer_url=member.peer_url, **contact.reached)
     return context.ask(command)
 
 
-def _through(model: Model, state: Assessment) -> Member:
-    """The member to ask: the leader, or else another one that serves.
+def _member_to_contact(model: Model, state: Assessment) -> Member:
+    """Return the member to send a request to: the leader, or else another member that serves.
 
-    Not the one being removed, whose answer may never arrive.
+    A member that is being removed is the last choice, because its answer may never arrive.
     """
     serving = [m for m in model.record.members if m.name in state.agreeing]
     staying = [m for m in serving if m.step is not Step.REMOVING] or serving
     return next((m for m in staying if m.id == state.leader), staying[0])
 
 
-def _finish_add(
+def _continue_addition(
     context: Context, change: Change, listing: MemberList, state: Assessment
 ) -> Context:
-    """Launch the learner once it is listed; give it up when its place is gone."""
+    """Launch the learner once etcd lists it.  Abandon it if it can no longer be launched."""
     model = context.model
     member = model.record.member(change.member)
     assert member is not None
@@ -80,41 +79,43 @@ def _finish_add(
     if entry is not None and not entry.learner:
         return forget(context.update(places={}), member)  # another member has this address
     if member.outside is not None:
-        return _finish_invitation(context, member, entry, state)
+        return _continue_external_addition(context, member, entry, state)
     place = model.places.get(member.name)
-    in_hand = place is not None and all(i in model.offers for i in place.offer_ids)
+    can_launch = place is not None and all(i in model.offers for i in place.offer_ids)
     # The cluster may have switched to a newer version, or grown, since the change was decided.
-    in_hand = in_hand and launch_blocker(model) is None
-    if entry is not None and place is not None and in_hand:
-        return _launch(context, evolve(member, id=entry.id), place, listing)
+    can_launch = can_launch and launch_blocker(model) is None
+    if entry is not None and place is not None and can_launch:
+        return _launch_learner(context, evolve(member, id=entry.id), place, listing)
     if entry is not None:
+        # etcd lists a learner that cannot be launched, so the addition becomes a removal.
         removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
         context = context.update_record(change=removal).update_member(
             advance(evolve(member, id=entry.id), "removal_begun")
         )
-        return _finish_removal(context.update(places={}), removal, listing, state)
-    if not in_hand or model.membership.failures >= ADD_ATTEMPTS:
+        return _continue_removal(context.update(places={}), removal, listing, state)
+    if not can_launch or model.membership.failures >= MAX_ADD_ATTEMPTS:
         return forget(context.update(places={}), member)
-    return ask_to_add(context, member, state)
+    return request_add_learner(context, member, state)
 
 
-def _finish_invitation(
+def _continue_external_addition(
     context: Context, member: Member, entry: ListedMember | None, state: Assessment
 ) -> Context:
-    """Once it is listed, the operator can start it."""
+    """Complete adding an external learner once etcd lists it.  The operator then starts it."""
     if entry is not None:
         member = advance(evolve(member, id=entry.id), "launched")
         joined = context.update_record(change=None).update_member(member)
         return joined.update(joining_since={member.name: context.now})
-    if context.model.membership.failures >= ADD_ATTEMPTS:
+    if context.model.membership.failures >= MAX_ADD_ATTEMPTS:
         return forget(context, member)
-    return ask_to_add(context, member, state)
+    return request_add_learner(context, member, state)
 
 
-def _launch(context: Context, member: Member, place: Place, listing: MemberList) -> Context:
+def _launch_learner(context: Context, member: Member, place: Place, listing: MemberList) -> Context:
+    """Launch the task of a learner that etcd has added, which completes the change."""
     model = context.model
-    given = current_launch_config(model.record, model.settings)
-    member = with_task(member, place, model.unix_time(context.now), given)
+    launch_config = current_launch_config(model.record, model.settings)
+    member = with_task(member, place, model.unix_time(context.now), launch_config)
     member = advance(member, "launched")
     record = evolve(model.record.with_member(member), change=None)
     counters = model.counters
@@ -132,10 +133,11 @@ def _launch(context: Context, member: Member, place: Place, listing: MemberList)
     )
 
 
-def _finish_promotion(
+def _continue_promotion(
     context: Context, change: Change, listing: MemberList, state: Assessment
 ) -> Context:
-    """Done once the list shows a voter; until then request it again, unless the learner failed."""
+    """Complete a promotion once etcd lists a voter.  Until then retry, unless the learner
+    failed."""
     model = context.model
     member = model.record.member(change.member)
     entry = listing.entry(change.id)
@@ -152,17 +154,17 @@ def _finish_promotion(
             .update(views={**model.views, member.name: view}, attempts=attempts)
         )
     since = model.joining_since.get(member.name, context.now)
-    late = context.now - since >= learner_limit(model)
-    if late or reason_to_replace(model, member, context.now):
+    timed_out = context.now - since >= learner_timeout(model)
+    if timed_out or reason_to_replace(model, member, context.now):
         return context.update_record(change=None)  # the next step removes it
-    through = _through(model, state)
-    return context.ask(PromoteLearner(member=member.name, id=entry.id, **through.reached))
+    contact = _member_to_contact(model, state)
+    return context.ask(PromoteLearner(member=member.name, id=entry.id, **contact.reached))
 
 
-def _finish_removal(
+def _continue_removal(
     context: Context, change: Change, listing: MemberList, state: Assessment
 ) -> Context:
-    """Done once the list lacks the member; until then request it again, while that is safe."""
+    """Complete a removal once etcd no longer lists the member.  Until then retry, while safe."""
     model = context.model
     entry = listing.entry(change.id)
     member = model.record.member(change.member)
@@ -171,25 +173,28 @@ def _finish_removal(
             return forget(context, member)
         return context.update_record(change=None)
     if not gate.allows(model, RemoveFromCluster(entry), context.now):
-        return _give_up_removal(context, member)  # it is needed, or another one has to go first
+        # The quorum needs this member, or another member must be removed first.
+        return _cancel_removal(context, member)
     if member is not None and member.step is not Step.REMOVING:
-        return _give_up_removal(context, member)  # it was restarted on its data
+        return _cancel_removal(context, member)  # it was restarted on its data
     serves = entry.id in serving_ids(model, context.now)
     if member is not None and serves and not (change.planned and may_leave(model.record, member)):
-        return _give_up_removal(context, member)  # it serves again
-    return gate.remove_member(context, entry, change.member, _through(model, state))
+        return _cancel_removal(context, member)  # it serves again
+    return gate.remove_member(context, entry, change.member, _member_to_contact(model, state))
 
 
-def _give_up_removal(context: Context, member: Member | None) -> Context:
-    """End the change; the next step decides what is due now."""
+def _cancel_removal(context: Context, member: Member | None) -> Context:
+    """Cancel the removal and keep the member.  The next step decides which change is due."""
     context = context.update_record(change=None)
     if member is None or member.step is not Step.REMOVING:
         return context
     return context.update_member(advance(member, "removal_given_up"))
 
 
-_FINISH: Mapping[ChangeKind, Callable[[Context, Change, MemberList, Assessment], Context]] = {
-    ChangeKind.ADD: _finish_add,
-    ChangeKind.PROMOTE: _finish_promotion,
-    ChangeKind.REMOVE: _finish_removal,
+_CONTINUE_BY_KIND: Mapping[
+    ChangeKind, Callable[[Context, Change, MemberList, Assessment], Context]
+] = {
+    ChangeKind.ADD: _continue_addition,
+    ChangeKind.PROMOTE: _continue_promotion,
+    ChangeKind.REMOVE: _continue_removal,
 }

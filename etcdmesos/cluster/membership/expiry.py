@@ -18,7 +18,7 @@ from etcdmesos.etcd.errors import distrusts
 
 
 def restart_expired(context: Context) -> Context:
-    """Save the restart of the next expired voter, and kill its task.  `relaunch` starts it."""
+    """Save the restart of the next expired voter, and kill its task.  `relaunch.py` restarts it."""
     model, now = context.model, context.now
     for member in model.record.members:
         if member.renewal == BY_EXPIRY and answers(model, member) and not model.ending(member):

@@ -41,8 +41,8 @@ def plan_log_checks(context: Context) -> Context:
         check_at[task_id] = model.check_log_at.get(task_id, 0.0)
         if context.now >= check_at[task_id]:
             check_at[task_id] = context.now + model.settings.check_log_again
-            check = CheckV2Store if versions[member.name][:2] < NO_V2_STORE else CheckLog
-            command = check(task_id=task_id, epoch=model.record.epoch)
+            command_class = CheckV2Store if versions[member.name][:2] < NO_V2_STORE else CheckLog
+            command = command_class(task_id=task_id, epoch=model.record.epoch)
             context = context.emit(message(member, command))
         context = context.wake_by(check_at[task_id])
     return context.update(check_log_at=check_at)

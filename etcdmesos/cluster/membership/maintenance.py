@@ -1,9 +1,11 @@
-"""Replaces members in time whose machines will go down for maintenance.
+"""This planner replaces members before their machines go down for maintenance.
 
-Mesos' maintenance schedule says which machines those are.  Mesos also sends an inverse offer for
-every agent that runs a task of ours.  That alone is not enough: deactivated agents get none, and
-all are rescinded whenever somebody posts the schedule again, so a rescinded one means nothing.  An
-inverse offer is accepted once no member is left on that agent.
+Mesos' maintenance schedule lists those machines.  Mesos also sends an inverse offer, which is a
+request to vacate an agent, for each such agent that runs one of our tasks.  Inverse offers alone
+are not enough.  Deactivated agents get none, and all are rescinded whenever the schedule is posted
+again, so a rescinded one means nothing.
+
+An inverse offer is accepted once no member is left on its agent.
 """
 
 from __future__ import annotations
@@ -24,38 +26,45 @@ from etcdmesos.cluster.state.record import BY_MAINTENANCE, Member
 from etcdmesos.mesos.offers import Unavailability
 from etcdmesos.statemachine.context import event_of
 
-READ_EVERY = 60.0
-CLOCK_SET = 2.0
-"""Seconds; less makes no difference."""
-SILENCE = 60.0
-"""Seconds that Mesos may take to send inverse offers again, after a subscription or after it has
-rescinded one.  Only then is a machine that is missing in the schedule taken for available: ACLs may
-hide the schedule."""
+READ_INTERVAL_SECONDS = 60.0
+MIN_CLOCK_JUMP_SECONDS = 2.0
+"""A smaller change of the machine's clock is ignored."""
+INVERSE_OFFER_DELAY_SECONDS = 60.0
+"""Mesos may take this long to resend inverse offers after a subscription, or after rescinding one.
+
+ACLs may hide the schedule, so only after this time does a machine that is not in it count as
+available.
+"""
 
 
 def take_maintenance(context: Context) -> Context:
-    """Keep the schedule."""
+    """Store the maintenance schedule that was read, and follow a change of the machine's clock."""
     event, view = event_of(context, MaintenanceRead), context.model.maintenance
     view = evolve(view, schedule=event.machines, schedule_at=context.now)
-    return _with_clock(context.update(maintenance=view), event.wall_clock)
+    return _follow_clock_jump(context.update(maintenance=view), event.wall_clock)
 
 
-def _with_clock(context: Context, wall_clock: float | None) -> Context:
-    """Follow the machine's clock if that was set since: after a boot it may be hours off at first,
-    and it goes on while the machine is suspended."""
+def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
+    """Update the scheduler's offset to Unix time if the machine's clock has jumped.
+
+    After a boot the clock may be hours off until it is set.  It also keeps running while the
+    machine is suspended.
+    """
     model = context.model
-    if wall_clock is None or abs(wall_clock - model.settings.wall_clock) < CLOCK_SET:
+    if wall_clock is None or abs(wall_clock - model.settings.wall_clock) < MIN_CLOCK_JUMP_SECONDS:
         return context
     flags = model.flags and evolve(model.flags, wall_clock=wall_clock)
     context = context.update(settings=evolve(model.settings, wall_clock=wall_clock), flags=flags)
-    # No volume is kept for less time because of that, nor for more.
-    ahead, left = wall_clock - model.settings.wall_clock, model.record.volumes_left
-    kept = tuple(evolve(one, until=one.until + ahead) if one.until else one for one in left)
-    return context.update_record(volumes_left=kept) if kept != left else context
+    # Shift the deadlines of former members' volumes, so that each is kept as long as was intended.
+    shift, volumes = wall_clock - model.settings.wall_clock, model.record.volumes_left
+    shifted = tuple(
+        evolve(volume, until=volume.until + shift) if volume.until else volume for volume in volumes
+    )
+    return context.update_record(volumes_left=shifted) if shifted != volumes else context
 
 
 def take_inverse_offers(context: Context) -> Context:
-    """Remember which agents go down, and when."""
+    """Store the received inverse offers, which say which agents go down and when."""
     view = context.model.maintenance
     offers = {offer.id: offer for offer in event_of(context, InverseOffersReceived).offers}
     offers = {**view.inverse_offers, **offers}
@@ -71,36 +80,46 @@ def drop_inverse_offer(context: Context) -> Context:
 
 
 def plan_maintenance(context: Context) -> Context:
-    """Mark members to be replaced, or unmark them; accept inverse offers for agents without any."""
+    """Mark the members whose machines go down for replacement, and unmark those that may stay.
+
+    Also accept the inverse offers of agents that no longer have a member.
+    """
     context = _read_schedule(context)
     model, view = context.model, context.model.maintenance
-    unix = model.unix_time(context.now)
-    known = view.schedule_at >= view.doubtful_since + SILENCE
+    unix_time = model.unix_time(context.now)
+    schedule_is_reliable = view.schedule_at >= view.doubtful_since + INVERSE_OFFER_DELAY_SECONDS
     for member in model.record.members:
-        windows = tuple(_windows(model, member))
-        if member.outside is None and any(goes_down(model, one, unix) for one in windows):
+        windows = tuple(_maintenance_windows(model, member))
+        if member.outside is None and any(
+            goes_down(model, window, unix_time) for window in windows
+        ):
             if not member.leaves_alone:
                 context = context.update_member(evolve(member, leaving=BY_MAINTENANCE))
-        elif member.leaving == BY_MAINTENANCE and (windows or known):
+        elif member.leaving == BY_MAINTENANCE and (windows or schedule_is_reliable):
             context = context.update_member(evolve(member, leaving=""))
-    there = {member.agent_id for member in model.record.members}
-    left = tuple(sorted(i for i, o in view.inverse_offers.items() if o.agent_id not in there))
-    if left:
-        view = evolve(view, inverse_offers=without(view.inverse_offers, *left))
-        context = context.update(maintenance=view).emit(AcceptInverseOffers(offer_ids=left))
+    occupied_agents = {member.agent_id for member in model.record.members}
+    vacated_offer_ids = tuple(
+        sorted(i for i, o in view.inverse_offers.items() if o.agent_id not in occupied_agents)
+    )
+    if vacated_offer_ids:
+        view = evolve(view, inverse_offers=without(view.inverse_offers, *vacated_offer_ids))
+        context = context.update(maintenance=view).emit(
+            AcceptInverseOffers(offer_ids=vacated_offer_ids)
+        )
     return context
 
 
 def _read_schedule(context: Context) -> Context:
+    """Request the maintenance schedule if it is due, or else set a timer for that."""
     view = context.model.maintenance
     if context.now < view.read_at:
         return context.wake_by(view.read_at)
-    asked = evolve(view, read_at=context.now + READ_EVERY)
-    return context.update(maintenance=asked).ask(ReadMaintenance())
+    next_view = evolve(view, read_at=context.now + READ_INTERVAL_SECONDS)
+    return context.update(maintenance=next_view).ask(ReadMaintenance())
 
 
-def _windows(model: Model, member: Member) -> Iterator[Unavailability]:
-    """When the machine of `member` will be down, by the schedule and by inverse offers."""
+def _maintenance_windows(model: Model, member: Member) -> Iterator[Unavailability]:
+    """Yield the downtimes of the member's machine, from the schedule and from inverse offers."""
     for machine in model.maintenance.schedule:
         if machine.is_of(member.hostname, member.host):
             yield machine.window

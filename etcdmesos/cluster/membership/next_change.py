@@ -1,4 +1,8 @@
-"""TODO."""
+"""This module chooses the next membership change: a removal, a promotion or a new member.
+
+If a change is needed but cannot start, it returns the reason.  It only decides: `reconcile.py`
+carries out the change, and the status shows the reason.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.backups.before_changes import backup_awaited
 from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.membership.departure import most_members
+from etcdmesos.cluster.membership.departure import max_members
 from etcdmesos.cluster.membership.replacement import Repair, next_repair, strangers
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.placement.offered import excluded, places_for, usable
@@ -15,8 +19,7 @@ from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import leader_ended
-from etcdmesos.cluster.queries.own_data import members_awaited as awaited_members
-from etcdmesos.cluster.queries.own_data import wait_for
+from etcdmesos.cluster.queries.own_data import members_awaited, wait_for
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.constraints import tally
@@ -31,15 +34,18 @@ class Blocked:
 
     why: Reason
     until: float | None = None
-    """When it can start if nothing else happens; None if that is not known."""
+    """The change can start at this time if nothing else happens.  None means that it is unknown."""
 
 
-Due = Repair | Place | Invitation | Blocked | None
+NextChange = Repair | Place | Invitation | Blocked | None
 
 
-def next_change(model: Model, state: Assessment, now: float) -> Due:
-    """The change that is due, the place for a new member, whom the operator will start outside, or
-    why a change that is needed can't start.  None when no change is needed."""
+def next_change(model: Model, state: Assessment, now: float) -> NextChange:
+    """Return the membership change that is due, or None if none is needed.
+
+    The result is a `Repair` to remove or promote a member, a `Place` for a new member, an
+    `Invitation` for an external member, or `Blocked` if the change cannot start yet.
+    """
     listing = model.membership.listing
     if listing is not None:
         if (repair := next_repair(model, listing, state, now)) is not None:
@@ -48,32 +54,34 @@ def next_change(model: Model, state: Assessment, now: float) -> Due:
             # A learner that knows only our members could not join, and the list may be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
-    if disagree(model) and (lacks_member(model, state) or _invited(model, state)):
+    if disagree(model) and (should_add_learner(model, state) or _due_invitation(model, state)):
         return Blocked(why=Reason(Code.WAITING_FOR_EQUAL_DATA))
-    if lacks_member(model, state):
-        return _addition(model, now)
-    if ailing := reasons_to_replace(model, now):
-        return Blocked(why=Reason(Code.REMOVAL_UNSAFE, members=tuple(ailing)))
-    if back := awaited_members(model, now):
-        why, until = wait_for(model, back, now)
+    if should_add_learner(model, state):
+        return _place_new_learner(model, now)
+    if failed_members := reasons_to_replace(model, now):
+        return Blocked(why=Reason(Code.REMOVAL_UNSAFE, members=tuple(failed_members)))
+    if awaited := members_awaited(model, now):
+        why, until = wait_for(model, awaited, now)
         return Blocked(why=why, until=until)
-    if (invited := _invited(model, state)) is not None:
-        return invited
-    missing = len(model.record.members) < most_members(model.record)
-    if not missing or learner(model.record) is not None:
+    if (invitation := _due_invitation(model, state)) is not None:
+        return invitation
+    below_limit = len(model.record.members) < max_members(model.record)
+    if not below_limit or learner(model.record) is not None:
         return None
     if (reason := stopped(model)) is not None:
         return Blocked(why=reason)
-    if (reason := launch_blocker(model)) is not None:  # which is a finding
-        larger = reason.code is Code.QUOTA_TOO_SMALL
-        code = Code.WAITING_FOR_LARGER_QUOTA if larger else Code.WAITING_FOR_OTHER_ETCD
+    if (reason := launch_blocker(model)) is not None:
+        # The status reports the blocker itself as a finding.
+        quota_too_small = reason.code is Code.QUOTA_TOO_SMALL
+        code = Code.WAITING_FOR_LARGER_QUOTA if quota_too_small else Code.WAITING_FOR_OTHER_ETCD
         return Blocked(why=Reason(code))
-    others = tuple(m.name for m in model.record.members if m.name not in state.agreeing)
-    return Blocked(why=Reason(Code.WAITING_FOR_OTHERS, members=others))
+    not_serving = tuple(m.name for m in model.record.members if m.name not in state.agreeing)
+    return Blocked(why=Reason(Code.WAITING_FOR_OTHERS, members=not_serving))
 
 
-def _invited(model: Model, state: Assessment) -> Invitation | None:
-    """Whom the operator will start outside, once nobody else is about to join or to leave."""
+def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
+    """Return the external member to add next, or None while another member joins, leaves or
+    fails."""
     record = model.record
     settled = learner(record) is None and len(record.members) <= record.target_size
     if record.move is None or not settled or len(state.agreeing) < len(record.members):
@@ -82,55 +90,55 @@ def _invited(model: Model, state: Assessment) -> Invitation | None:
 
 
 def blocked(model: Model, now: float) -> Reason | None:
-    """Why a change of membership that is needed does not start; None when none is needed."""
+    """Return why a needed membership change has not started, or None if none is waiting."""
     state, listing = assess(model, now), model.membership.listing
     if model.record.change is not None or not state.serving:
         return None
     if listing is not None and (listing.refusal or listing.cluster_id != model.record.cluster_id):
-        return None  # which is a finding
+        return None  # the status reports this as a finding
     if leader_ended(model, state.leader):
         return Reason(Code.WAITING_FOR_NEW_LEADER)
-    due = next_change(model, state, now)
-    if isinstance(due, Place):
+    change = next_change(model, state, now)
+    if isinstance(change, Place):
         return Reason(Code.ADDING_MEMBER_SOON)
-    return due.why if isinstance(due, Blocked) else backup_awaited(model, now)
+    return change.why if isinstance(change, Blocked) else backup_awaited(model, now)
 
 
-def _addition(model: Model, now: float) -> Place | Blocked:
-    """The place for the next learner, or why there is none yet."""
+def _place_new_learner(model: Model, now: float) -> Place | Blocked:
+    """Return the placement for the next learner, or why there is none yet."""
     attempts = model.attempts
     if now < attempts.until:
-        failed = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
-        return Blocked(why=failed, until=attempts.until)
+        backoff = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
+        return Blocked(why=backoff, until=attempts.until)
     places = places_for(model, usable(model, now), 1, now)
     if not places:
-        return Blocked(why=_no_place(model, now))
+        return Blocked(why=_no_placement_reason(model, now))
     if places[0].agent_id in avoided_at(model.agent_failures, now):
         # Members failed on this agent: wait a moment for offers of others.
         offers = [model.offers[i] for i in places[0].offer_ids]
-        patience = min(held.since for held in offers) + model.settings.elsewhere
-        if now < patience:
+        deadline = min(held.since for held in offers) + model.settings.elsewhere
+        if now < deadline:
             hosts = tuple(sorted({held.offer.hostname for held in offers}))
-            return Blocked(why=Reason(Code.WAITING_FOR_OTHER_AGENT, hosts=hosts), until=patience)
+            return Blocked(why=Reason(Code.WAITING_FOR_OTHER_AGENT, hosts=hosts), until=deadline)
     return places[0]
 
 
-def _no_place(model: Model, now: float) -> Reason:
-    agents = tally(excluded(model, 1, now))
+def _no_placement_reason(model: Model, now: float) -> Reason:
+    """Return why no offer can be used for a new member."""
+    excluded_agents = tally(excluded(model, 1, now))
     if model.agents_of_the_past():
-        # Their agents are not used for new members while the old tasks may still run.
+        # An agent gets no new member while the task of a former member may still run there.
         tasks = tuple(sorted(model.kills))
-        return Reason(Code.WAITING_FOR_OLD_TASKS, tasks=tasks, excluded=agents)
-    return Reason(Code.WAITING_FOR_ROOM, excluded=agents)
+        return Reason(Code.WAITING_FOR_OLD_TASKS, tasks=tasks, excluded=excluded_agents)
+    return Reason(Code.WAITING_FOR_ROOM, excluded=excluded_agents)
 
 
-def lacks_member(model: Model, state: Assessment) -> bool:
-    """Whether a learner has to be added: members are missing, all others are healthy, and a new
-    one could join them."""
+def should_add_learner(model: Model, state: Assessment) -> bool:
+    """Return whether a learner should be added: a member is missing, and all others serve."""
     record = model.record
     return (
         record.served
-        and len(record.members) < most_members(record)
+        and len(record.members) < max_members(record)
         and learner(record) is None
         and len(state.agreeing) >= len(record.members)
         and launch_blocker(model) is None

@@ -1,9 +1,9 @@
-"""The plan for etcd's membership: one change at a time, until as many voters serve as are wanted.
+"""This planner changes etcd's membership until the target number of voters serve.
 
-Every turn starts from etcd's member list, confirmed by a quorum.  A change is put on record before
-it is requested, so another scheduler can complete it.  Whatever the answer to the request, the list
-is read again: only the list says whether the change took place.  Nothing is requested while no
-quorum serves.
+It makes one change at a time, and starts from etcd's member list as confirmed by a quorum.  A
+change is saved in the record before it is requested, so that another scheduler can complete it.
+Only the list shows whether the change took place, so it is read again after any answer.  No change
+is started in etcd while no quorum serves.
 """
 
 from __future__ import annotations
@@ -13,12 +13,16 @@ from attrs import evolve
 from etcdmesos.cluster.backups.before_changes import wait_for_backup, wait_no_more
 from etcdmesos.cluster.corruption.comparing import compare_before_adding
 from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.membership.changes import ask_for_the_list, ask_to_add, finish
+from etcdmesos.cluster.membership.changes import (
+    continue_change,
+    request_add_learner,
+    request_member_list,
+)
 from etcdmesos.cluster.membership.leader_transfer import hand_over_first
-from etcdmesos.cluster.membership.next_change import Blocked, lacks_member, next_change
+from etcdmesos.cluster.membership.next_change import Blocked, next_change, should_add_learner
 from etcdmesos.cluster.membership.planned_restart import end_task, next_to_end
 from etcdmesos.cluster.membership.removal import forget
-from etcdmesos.cluster.membership.replacement import Repair, vanished
+from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
 from etcdmesos.cluster.migration.members import outsider
 from etcdmesos.cluster.queries.health import (
     Assessment,
@@ -42,53 +46,55 @@ from etcdmesos.statemachine.context import SOON
 
 
 def plan_membership(context: Context) -> Context:
-    """Read etcd's list if it is not known, complete the change under way, or start the next one."""
+    """Read etcd's member list if needed, continue the current change, or start the next one."""
     state = assess(context.model, context.now)
-    context = _watch_voters(_watch_learner(context), state)
-    turned = _turn(context, state)
-    before, after = context.model.record.change, turned.model.record.change
-    fewer = len(turned.model.record.members) < len(context.model.record.members)
-    if before == after and not fewer:
-        return turned
+    context = _track_cut_off_voters(_track_learner_start(context), state)
+    planned = _next_step(context, state)
+    old_change, new_change = context.model.record.change, planned.model.record.change
+    member_removed = len(planned.model.record.members) < len(context.model.record.members)
+    if old_change == new_change and not member_removed:
+        return planned
     # The end of a change is saved before the next one begins.
-    turned = turned.wake_by(context.now + SOON) if after is None else turned
-    return turned.check_again()
+    planned = planned.wake_by(context.now + SOON) if new_change is None else planned
+    return planned.check_again()
 
 
-def _watch_learner(context: Context) -> Context:
-    """Measure the time of a learner launched by another scheduler from when we first saw it."""
+def _track_learner_start(context: Context) -> Context:
+    """Start the join timeout of a learner that an earlier scheduler launched."""
     joining, since = learner(context.model.record), context.model.joining_since
     if joining is None or joining.step is Step.ADDING or joining.name in since:
         return context
     return context.update(joining_since={joining.name: context.now})
 
 
-def _watch_voters(context: Context, state: Assessment) -> Context:
-    """Measure how long voters have been cut off from the quorum that serves.
+def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
+    """Track since when each voter has been cut off from the quorum that serves.
 
-    Without such a quorum nobody is cut off: members that merely lost their quorum are not replaced.
-    While the others elect a leader, time goes on for those that were cut off before and still do
-    not answer.
+    Without such a quorum no voter counts as cut off, because members that merely lost their quorum
+    must not be replaced.  During an election, the timers keep running for the voters that were
+    already cut off and still do not answer.
     """
-    model, now, known = context.model, context.now, context.model.apart_since
+    model, now, previous = context.model, context.now, context.model.apart_since
     if not state.serving and electing(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
-        back = known.keys() - silent
-        return context.update(apart_since=without(known, *back)) if back else context
-    noticed = model.settings.probe_patience  # seconds until a silent member no longer agrees
-    apart = {
-        m.name: known.get(m.name, now - min(silent_for(model, m, now), noticed))
+        answering = previous.keys() - silent
+        return context.update(apart_since=without(previous, *answering)) if answering else context
+    probe_timeout = model.settings.probe_patience  # a silent member is noticed only after this
+    cut_off_since = {
+        m.name: previous.get(m.name, now - min(silent_for(model, m, now), probe_timeout))
         for m in voters(model.record)
         if state.serving and not serves_others(m, state) and not refuses_status(model, m)
     }
-    return context if apart == known else context.update(apart_since=apart)
+    return context if cut_off_since == previous else context.update(apart_since=cut_off_since)
 
 
-def _turn(context: Context, state: Assessment) -> Context:
+def _next_step(context: Context, state: Assessment) -> Context:
+    """Take the next step: read etcd's member list, continue the saved change, or start a new
+    one."""
     model, view = context.model, context.model.membership
     if (
         model.under_way(OfMembership)
-        or not (state.serving or _shortened(model, state, context.now))
+        or not (state.serving or _list_may_be_shorter(model, state, context.now))
         or model.record.cluster_id == ""
     ):
         return context
@@ -98,40 +104,44 @@ def _turn(context: Context, state: Assessment) -> Context:
         return context.wake_by(view.ask_at)
     listing = view.listing
     if listing is None or context.now >= view.look_at:
-        return ask_for_the_list(context, state)
+        return request_member_list(context, state)
     context = context.wake_by(view.look_at)
     if listing.cluster_id != model.record.cluster_id:
-        return context  # another cluster's list; a finding says so
+        return context  # the list is another cluster's, which the status reports
     change = model.record.change
     if not state.serving:
-        return _let_go(context, change, listing, state)
+        return _forget_unlisted_members(context, change, listing, state)
     if listing.refusal:
-        return context  # etcd would refuse any change, too; a finding says so
+        return context  # etcd denied access and would refuse any change, which the status reports
     if change is not None:
-        return finish(context, change, listing, state)
-    due = next_change(model, state, context.now)
-    if isinstance(due, Repair) and due.member is not None and (due.planned or due.member.corrupt):
-        handing = hand_over_first(context, due.member, state)
-        if handing is not None:
-            return handing
-    if not (isinstance(due, Repair) and _removes_the_living(model, due)):
-        # A rollout waits for a backup, too.
+        return continue_change(context, change, listing, state)
+    upcoming = next_change(model, state, context.now)
+    if (
+        isinstance(upcoming, Repair)
+        and upcoming.member is not None
+        and (upcoming.planned or upcoming.member.corrupt)
+    ):
+        transferring = hand_over_first(context, upcoming.member, state)
+        if transferring is not None:
+            return transferring
+    if not (isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming)):
+        # This change needs no backup first.  Stop waiting for one, unless a rollout needs it.
         context = context if model.record.rollout is not None else wait_no_more(context)
-    elif due.member is not None:
-        context, waits = wait_for_backup(context, due.member, state)
-        if waits:
+    elif upcoming.member is not None:
+        context, must_wait = wait_for_backup(context, upcoming.member, state)
+        if must_wait:
             return context
-    if isinstance(due, Place | Invitation):
-        context, waits = compare_before_adding(context)
-        if waits:
+    if isinstance(upcoming, Place | Invitation):
+        context, must_wait = compare_before_adding(context)
+        if must_wait:
             return context
-    match due:
+    match upcoming:
         case Repair():
-            return _start(context, due)
+            return _start_repair(context, upcoming)
         case Place():
-            return _add(context, due, state)
+            return _add_learner(context, upcoming, state)
         case Invitation():
-            return _invite(context, due, state)
+            return _add_external_learner(context, upcoming, state)
         case Blocked(until=float(until)):
             return context.wake_by(until)
         case None if (member := next_to_end(model, state, context.now)) is not None:
@@ -140,8 +150,8 @@ def _turn(context: Context, state: Assessment) -> Context:
             return context
 
 
-def _removes_the_living(model: Model, repair: Repair) -> bool:
-    """Whether `repair` removes a voter that may be alive, and whose data is not kept."""
+def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
+    """Return whether `repair` removes a voter that may still run, and whose data is not kept."""
     member = repair.member
     return (
         repair.kind is ChangeKind.REMOVE
@@ -152,49 +162,60 @@ def _removes_the_living(model: Model, repair: Repair) -> bool:
     )
 
 
-def _shortened(model: Model, state: Assessment, now: float) -> bool:
-    """Whether etcd commits although fewer voters agree than a quorum of the record, and all others
-    are dead or silent: so etcd's list may be shorter than the record, as after a removal whose
-    answer was lost."""
-    rest = [m for m in voters(model.record) if m.name not in state.agreeing]
-    gone = all(model.ended(m) or silent_for(model, m, now) for m in rest)
-    return bool(state.agreeing) and gone and progressing(model, now)
+def _list_may_be_shorter(model: Model, state: Assessment, now: float) -> bool:
+    """Return whether etcd's member list may have fewer voters than the record.
+
+    That happens when the answer to a removal is lost.  etcd then still commits, although too few of
+    the record's voters serve for a quorum, and all the others are dead or silent.
+    """
+    other_voters = [m for m in voters(model.record) if m.name not in state.agreeing]
+    others_are_down = all(model.ended(m) or silent_for(model, m, now) for m in other_voters)
+    return bool(state.agreeing) and others_are_down and progressing(model, now)
 
 
-def _let_go(
+def _forget_unlisted_members(
     context: Context, change: Change | None, listing: MemberList, state: Assessment
 ) -> Context:
-    """Take members off the record that are not on the list.  Nothing is requested, except to
-    complete a promotion that would block that."""
+    """Remove from the record the members that etcd does not list, while no quorum seems to serve.
+
+    This requests nothing from etcd, except to complete a promotion that blocks the cleanup.
+    """
     if change is not None and change.kind is ChangeKind.ADD:
         newcomer = context.model.record.member(change.member)
         if newcomer is None or listing.at(newcomer.peer_url) is not None:
             return context
         return forget(context.update(places={}), newcomer)
     if change is not None:
-        off = change.kind is ChangeKind.REMOVE and listing.entry(change.id) is None
-        blocks = change.kind is ChangeKind.PROMOTE and vanished(context.model.record, listing)
-        return finish(context, change, listing, state) if off or blocks else context
-    repair = vanished(context.model.record, listing)
-    return context if repair is None else _start(context, repair)
+        removal_done = change.kind is ChangeKind.REMOVE and listing.entry(change.id) is None
+        promotion_blocks_cleanup = change.kind is ChangeKind.PROMOTE and unlisted_member_removal(
+            context.model.record, listing
+        )
+        return (
+            continue_change(context, change, listing, state)
+            if removal_done or promotion_blocks_cleanup
+            else context
+        )
+    repair = unlisted_member_removal(context.model.record, listing)
+    return context if repair is None else _start_repair(context, repair)
 
 
 def place_wanted(model: Model, now: float) -> bool:
-    """Whether an offer would be used at once for a new member.
+    """Return whether an offer would be used at once for a new member.
 
-    Offers are not requested earlier, as other frameworks can't use what this one holds.
+    Offers are not requested earlier, because other frameworks cannot use what this one holds.
     """
-    healing = model.phase in ("healthy", "degraded", "reconfiguring")
+    phase_allows_adding = model.phase in ("healthy", "degraded", "reconfiguring")
     if model.pause(now) is not None:
         return False
-    return healing and now >= model.attempts.until and lacks_member(model, assess(model, now))
+    return (
+        phase_allows_adding
+        and now >= model.attempts.until
+        and should_add_learner(model, assess(model, now))
+    )
 
 
-# Starting a change
-
-
-def _start(context: Context, repair: Repair) -> Context:
-    """Record the change; `finish` requests it."""
+def _start_repair(context: Context, repair: Repair) -> Context:
+    """Save a removal or promotion in the record as the current change, and request it."""
     record = context.model.record
     change = Change(
         kind=repair.kind,
@@ -210,29 +231,29 @@ def _start(context: Context, repair: Repair) -> Context:
     context = context.update(membership=view, handover=HandoverView())
     listing = view.listing
     assert listing is not None
-    return finish(context, change, listing, assess(context.model, context.now))
+    return continue_change(context, change, listing, assess(context.model, context.now))
 
 
-def _add(context: Context, place: Place, state: Assessment) -> Context:
-    """Add a learner at `place`."""
+def _add_learner(context: Context, place: Place, state: Assessment) -> Context:
+    """Start adding a new learner that will run at `place`."""
     model, record = context.model, context.model.record
     member = new_learner(place, record.next_member, record.generation, model.settings)
     member = with_launch_tls(member, record, model.settings)
     context = context.update_record(next_member=record.next_member + 1)
-    return _begin_to_add(context.update(places={member.name: place}), member, state)
+    return _start_addition(context.update(places={member.name: place}), member, state)
 
 
-def _invite(context: Context, invited: Invitation, state: Assessment) -> Context:
-    """Add a learner that the operator will start outside."""
-    member = outsider(invited.name, (invited.peer_url,), context.model.record.generation)
-    return _begin_to_add(context.update_move(invited=None), member, state)
+def _add_external_learner(context: Context, invitation: Invitation, state: Assessment) -> Context:
+    """Start adding an external learner, whose etcd the operator will start."""
+    member = outsider(invitation.name, (invitation.peer_url,), context.model.record.generation)
+    return _start_addition(context.update_move(invited=None), member, state)
 
 
-def _begin_to_add(context: Context, member: Member, state: Assessment) -> Context:
-    """Record `member` and the change, and request it."""
+def _start_addition(context: Context, member: Member, state: Assessment) -> Context:
+    """Save `member` and its addition in the record, and ask etcd to add it."""
     model, record = context.model, context.model.record
     change = Change(kind=ChangeKind.ADD, member=member.name, generation=record.generation)
     context = context.update_record(members=(*record.members, member), change=change).update(
         membership=evolve(model.membership, failures=0, failure="", unsettled_since=None)
     )
-    return ask_to_add(context, member, state)
+    return request_add_learner(context, member, state)

@@ -30,7 +30,7 @@ def check_record(context: Context) -> Context:
     return context
 
 
-def checking_until(model: Model, now: float) -> float | None:
+def record_check_deadline(model: Model, now: float) -> float | None:
     """Return until when restarts wait for the answers, or None if they do not wait."""
     until = model.mesos.record_check_until
     if until is None or now >= until:

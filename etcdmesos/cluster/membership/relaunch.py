@@ -1,4 +1,9 @@
-"""Members started again on their data: those that ended, and healthy ones that need other flags."""
+"""This planner restarts members that have exited, with their data and on the same machine.
+
+The new task is saved in the record before it is launched, and etcd's member list does not change.
+`restartable.py` chooses the member and the offers.  A healthy member that needs other flags is
+restarted here, too, after `planned_restart.py` has stopped it.
+"""
 
 from __future__ import annotations
 
@@ -7,17 +12,17 @@ from attrs import evolve
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.membership.absence import missed_anew
 from etcdmesos.cluster.membership.planned_restart import renewed
-from etcdmesos.cluster.membership.record_check import check_record, checking_until
+from etcdmesos.cluster.membership.record_check import check_record, record_check_deadline
 from etcdmesos.cluster.membership.restartable import (
     Restartable,
     address_shortage,
-    chooses_seed,
+    earliest_restart_time,
+    is_choosing_seed,
+    members_to_restart,
     next_restart,
-    restart_at,
-    to_restart,
 )
 from etcdmesos.cluster.missing_data import note_turned_up
-from etcdmesos.cluster.placement.places import of_its_machine, own_shortage
+from etcdmesos.cluster.placement.places import of_its_machine, restart_shortage
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY,
@@ -40,66 +45,61 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.statemachine.asking import doubling
 
-# Restarting a healthy member on its data, in a new task with the present flags.
-#
-# Only the end of the old task is decided here: `own_data` and `restart` launch the new one, as for
-# every member that ended.
-
-
-# The plan for members that ended and left their data: each is restarted on it, on the same agent.
-#
-# The new task is recorded before it is launched, as always.  etcd's member list stays as it is.
-
 
 def plan_restarts(context: Context) -> Context:
-    """Restart every member that can be restarted on its data and has room on its agent."""
-    context = _replaced_instead(_forget(context))
-    for member in to_restart(context.model, context.now):
-        if context.now < (at := restart_at(context.model, member)):
-            context = context.wake_by(at)
-        if context.now < (until := start_blocked_until(context.model, member)):
-            context = context.wake_by(until)
+    """Restart every member that can restart with its data and fits on its agent."""
+    context = _replace_if_too_small_to_restart(_clear_finished_recovery(context))
+    for member in members_to_restart(context.model, context.now):
+        if context.now < (earliest := earliest_restart_time(context.model, member)):
+            context = context.wake_by(earliest)
+        if context.now < (blocked_until := start_blocked_until(context.model, member)):
+            context = context.wake_by(blocked_until)
     if next_restart(context.model, context.now) is not None:
         context = check_record(context)
-    if (timeout := checking_until(context.model, context.now)) is not None:
-        return context.wake_by(timeout)
-    while (found := next_restart(context.model, context.now)) is not None:
-        context = _launch(context, found)
-    return _note_shortages(context)
+    if (deadline := record_check_deadline(context.model, context.now)) is not None:
+        return context.wake_by(deadline)
+    while (restart := next_restart(context.model, context.now)) is not None:
+        context = _relaunch(context, restart)
+    return _update_shortages(context)
 
 
 def restart_seed(context: Context) -> Context:
-    """Restart a seed whose task has ended on its data: clients may have written to it."""
+    """Restart a seed whose task has exited with its data, because clients may have written to
+    it."""
     return context if seed_of(context.model.record) is None else plan_restarts(context)
 
 
 def look_before_seeding(context: Context) -> Context:
     """Look again for missing data while a reseed chooses its seed."""
-    return plan_restarts(context) if chooses_seed(context.model) else context
+    return plan_restarts(context) if is_choosing_seed(context.model) else context
 
 
-def _note_shortages(context: Context) -> Context:
-    """Keep what the agents of members that are still waiting had too little of."""
+def _update_shortages(context: Context) -> Context:
+    """Store, for each member that waits for a restart, what the offers of its machine lack."""
     model = context.model
     offers = [held.offer for held in model.offers.values()]
-    short_of = {}
-    for member in to_restart(model, context.now):
+    shortages = {}
+    for member in members_to_restart(model, context.now):
         if foreign_volume_role(member, model.settings):
-            continue  # which says it all
+            continue  # the volume is reserved for another role, which explains the wait
         claim = model.record.claim_of(member.name)
-        *_, least = resource_choices(model, member)
+        *_, smallest_choice = resource_choices(model, member)
         shortage = model.short_of.get(member.name)
-        if own := of_its_machine(offers, member, model.record):
-            moved = address_shortage(model, member, own[0])
-            shortage = moved or own_shortage(own, member, least, claim)
+        if machine_offers := of_its_machine(offers, member, model.record):
+            address_changed = address_shortage(model, member, machine_offers[0])
+            shortage = address_changed or restart_shortage(
+                machine_offers, member, smallest_choice, claim
+            )
         if shortage is not None:
-            short_of[member.name] = shortage
-    return context.update(short_of=short_of) if short_of != model.short_of else context
+            shortages[member.name] = shortage
+    return context.update(short_of=shortages) if shortages != model.short_of else context
 
 
-def _replaced_instead(context: Context) -> Context:
-    """In a cluster that has become so small that the others would have no quorum, members that were
-    to be restarted are replaced."""
+def _replace_if_too_small_to_restart(context: Context) -> Context:
+    """Turn requested restarts into replacements if the cluster is too small to restart a member.
+
+    After a resize, the other members may no longer be a quorum while one is stopped.
+    """
     size = context.model.record.target_size
     if has_quorum(size - 1, size):
         return context
@@ -111,9 +111,11 @@ def _replaced_instead(context: Context) -> Context:
     return context
 
 
-def _forget(context: Context) -> Context:
-    """Once a quorum serves, forget a restore that was given up, and the restarts of members that
-    have served for a while."""
+def _clear_finished_recovery(context: Context) -> Context:
+    """Once a quorum serves, forget an abandoned restore and the restart history of stable members.
+
+    A member is stable if it serves, and its last restart was at least `retry_most` seconds ago.
+    """
     model, record = context.model, context.model.record
     if not (model.restarts or record.restore):
         return context
@@ -122,37 +124,39 @@ def _forget(context: Context) -> Context:
         return context
     if record.restore is not None and active_restore(model) is None:
         context = context.update_record(restore=None)
-    lasting = context.now - model.settings.retry_most
-    over = [
+    stable_cutoff = context.now - model.settings.retry_most
+    finished = [
         name
         for name, view in model.restarts.items()
-        if record.member(name) is None or (name in state.agreeing and view.at <= lasting)
+        if record.member(name) is None or (name in state.agreeing and view.at <= stable_cutoff)
     ]
     committed_at = model.progress.made_at or 0.0
     restarts = {
         name: evolve(view, quorum_served=committed_at > view.at)
-        for name, view in without(model.restarts, *over).items()
+        for name, view in without(model.restarts, *finished).items()
     }
     return context.update(restarts=restarts) if restarts != model.restarts else context
 
 
-def _launch(context: Context, found: Restartable) -> Context:
-    """Record a new task of the member, and launch it."""
-    if written_off(context.model, found.member) and not found.member.data_gone:
+def _relaunch(context: Context, restart: Restartable) -> Context:
+    """Save a new task for the member of `restart`, and launch it on the member's data."""
+    if written_off(context.model, restart.member) and not restart.member.data_gone:
         context = note_turned_up(context)  # it was declared dead, and its machine is back
-    context = _make_room(context, found.place)
-    model, place = context.model, found.place
-    settings = _settings_for(model, found)
-    tries = model.restarts.get(found.member.name, RestartView()).tries + 1
-    # The first failure says little; after that, the pauses grow.
+    context = _displace_pending_learner(context, restart.place)
+    model, place = context.model, restart.place
+    settings = _restart_settings(model, restart)
+    tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
+    # One failure says little, so the first retry comes soon.  After that, the delay doubles.
     again_at = context.now + doubling(settings.retry_first, settings.retry_most, tries)
-    member = with_restart_tls(renewed(found.member), settings)
-    given = current_launch_config(model.record, settings)
-    if settings.etcd_options and _options_unknown(model, found):
-        del given["options"]  # they are a guess
-    if found.amounts.memory > settings.memory:
-        given[RAISED_MEMORY] = f"{found.amounts.memory:g}"
-    member = with_task(advance(member, "restarted"), place, model.unix_time(context.now), given)
+    member = with_restart_tls(renewed(restart.member), settings)
+    launch_config = current_launch_config(model.record, settings)
+    if settings.etcd_options and _options_unknown(model, restart):
+        del launch_config["options"]  # the options are a guess, so do not save them
+    if restart.amounts.memory > settings.memory:
+        launch_config[RAISED_MEMORY] = f"{restart.amounts.memory:g}"
+    member = with_task(
+        advance(member, "restarted"), place, model.unix_time(context.now), launch_config
+    )
     member = evolve(
         member,
         agent_id=place.agent_id,
@@ -162,7 +166,7 @@ def _launch(context: Context, found: Restartable) -> Context:
         attributes=place.attributes,
         artifact=settings.artifacts.etcd_sha256,
     )
-    # What the member has shown is forgotten here.
+    # The member's view is dropped below, so save the highest revision that was seen.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
     if seed_of(record) == member:
         # The seed's ID is not known yet, and the saved one is that of the data it set aside.
@@ -171,9 +175,10 @@ def _launch(context: Context, found: Restartable) -> Context:
     else:
         task = server_task(member, place, record, settings, own_data=True)
     counters = model.counters
-    planned = bool(found.member.renewal)
+    planned = bool(restart.member.renewal)
     view = RestartView(tries=tries, at=context.now, again_at=again_at, planned=planned)
-    # It has the whole time again, so one that is about to return is not removed.
+    # Give the member its full timeout again.  Otherwise one that restarts late would be removed
+    # just before it returns.
     context = missed_anew(context, member.name)
     return context.update(
         record=record,
@@ -184,37 +189,45 @@ def _launch(context: Context, found: Restartable) -> Context:
     ).emit(Launch(offer_ids=place.offer_ids, tasks=(task,)))
 
 
-def _settings_for(model: Model, found: Restartable) -> Settings:
-    """The present ones, with what there is room for.  But the user stays, as nobody else can read
-    the data.  And an etcd of before keeps its options, too: versions name them differently, and
-    etcd ends at once for one that it does not know."""
-    amounts, had = found.amounts, launched_with(model, found.member)
-    tries = model.restarts.get(found.member.name, RestartView()).tries
+def _restart_settings(model: Model, restart: Restartable) -> Settings:
+    """Return the settings for a restart: the current ones, with the resources that fit the offers.
+
+    The member keeps its user, because no other user can read the data.  If it restarts with its
+    previous etcd, it also keeps its options: their names differ between versions, and etcd exits at
+    once on an unknown option.
+    """
+    amounts, previous_config = restart.amounts, launched_with(model, restart.member)
+    tries = model.restarts.get(restart.member.name, RestartView()).tries
     settings = evolve(
         amounts,
-        artifacts=found.programs,
-        memory=min(amounts.memory, model.settings.memory),  # a rollout takes no more back
-        task_user=had.get("user", model.settings.task_user),
-        container_image=image_for(model, found.member, tries),
+        artifacts=restart.programs,
+        # Memory that was raised above the flags is not saved as the member's setting.  Otherwise a
+        # rollout would see a difference, and take the memory away again.
+        memory=min(amounts.memory, model.settings.memory),
+        task_user=previous_config.get("user", model.settings.task_user),
+        container_image=image_for(model, restart.member, tries),
     )
-    if found.programs == model.settings.artifacts:
+    if restart.programs == model.settings.artifacts:
         return settings
-    if _options_unknown(model, found):
-        # They were probably those of the present flags; where etcd ended with these, it gets none.
+    if _options_unknown(model, restart):
+        # The options were probably those of the current flags.  In case etcd exits because of them,
+        # every second attempt has no options.
         return evolve(settings, etcd_options=()) if tries % 2 else settings
-    return evolve(settings, etcd_options=options_at_launch(model.record, had))
+    return evolve(settings, etcd_options=options_at_launch(model.record, previous_config))
 
 
-def _options_unknown(model: Model, found: Restartable) -> bool:
-    """Whether an etcd of before is to be started, of which nobody knows what options it had:
-    4a3379c did not record them."""
-    return found.programs != model.settings.artifacts and "options" not in found.member.given
+def _options_unknown(model: Model, restart: Restartable) -> bool:
+    """Return whether the member restarts with its previous etcd, whose options were not saved.
+
+    Release 4a3379c did not save them.
+    """
+    return restart.programs != model.settings.artifacts and "options" not in restart.member.given
 
 
-def _make_room(context: Context, place: Place) -> Context:
-    """Take its place from whoever was to be added on the agent of `place`.
+def _displace_pending_learner(context: Context, place: Place) -> Context:
+    """Take the placement away from a learner that is being added on the agent of `place`.
 
-    That one stays on record until a quorum serves and tells whether etcd lists it.
+    The learner stays in the record until a quorum serves and shows whether etcd lists it.
     """
     for member in context.model.record.members:
         if member.step is Step.ADDING and member.agent_id == place.agent_id:

@@ -1,4 +1,4 @@
-"""TODO."""
+"""This module removes members from the record, and counts their failures against their agents."""
 
 from __future__ import annotations
 
@@ -18,10 +18,12 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 
 def dismiss(context: Context, members: Sequence[Member], *, keep: float = 0.0) -> Context:
-    """Prepare for `members` to leave the record: their tasks become strays, and their volumes are
-    left, to be kept for `keep` seconds."""
-    # A task without any status yet was launched all the same.
-    launched = {
+    """Prepare for `members` to leave the record, and keep their volumes for `keep` seconds.
+
+    Their tasks become strays: tasks without a member, which `plan_kills` kills.
+    """
+    # A task that has no status yet was still launched.  It needs a status to be found as a stray.
+    assumed_statuses = {
         task.id: TaskStatus(
             task_id=task.id,
             agent_id=task.agent_id,
@@ -31,79 +33,88 @@ def dismiss(context: Context, members: Sequence[Member], *, keep: float = 0.0) -
         for member in members
         for task in member.tasks
     }
-    context = context.update(tasks={**launched, **context.model.tasks})
+    context = context.update(tasks={**assumed_statuses, **context.model.tasks})
     return leave_volumes(context, members, keep=keep)
 
 
 def forget(context: Context, member: Member) -> Context:
-    """Take `member` off the record; its tasks that still run are to be killed."""
+    """Remove `member` from the record and end the current change.  Its tasks are killed later."""
     model = context.model
     record = model.record
     members = tuple(m for m in record.members if m.name != member.name)
     change = record.change
-    planned = change is not None and change.planned and not model.ended(member)
-    ids = [task.id for task in member.tasks]
+    planned_removal = change is not None and change.planned and not model.ended(member)
+    task_ids = [task.id for task in member.tasks]
     if member.outside is not None:
-        context = _note_left_outside(context, member)
-    elif not planned:
-        context = _learn_from(context, member)
+        context = _save_removed_external_member(context, member)
+    elif not planned_removal:
+        context = _back_off_after_failure(context, member)
     if member.corrupt:
-        kept = after_corruption(model, member, context.now)
-        context = with_leftovers(context, *kept).update_record(corrupt_removed=member.name)
+        leftovers = after_corruption(model, member, context.now)
+        context = with_leftovers(context, *leftovers).update_record(corrupt_removed=member.name)
     return (
         dismiss(context, [member])
         .update_record(members=members, change=None)
         .update(
             views=without(model.views, member.name),
             joining_since=without(model.joining_since, member.name),
-            out_of_reach=without(model.out_of_reach, *ids),
-            abandoned=model.abandoned.difference(ids),
+            out_of_reach=without(model.out_of_reach, *task_ids),
+            abandoned=model.abandoned.difference(task_ids),
         )
     )
 
 
-def _note_left_outside(context: Context, member: Member) -> Context:
-    """From now on `member` may be stopped, if anybody ever started it."""
+def _save_removed_external_member(context: Context, member: Member) -> Context:
+    """Save that an external member was removed, so that the operator is told to stop its etcd.
+
+    A member without a client URL was never started, so there is nothing to stop.
+    """
     if not member.client_url:
         return context
-    left = LeftOutside(
+    removed = LeftOutside(
         name=member.name,
         client_url=member.client_url,
         since=context.model.unix_time(context.now),
     )
-    return context.update_record(left_outside=(*context.model.record.left_outside, left))
+    return context.update_record(left_outside=(*context.model.record.left_outside, removed))
 
 
-def _learn_from(context: Context, member: Member) -> Context:
-    """Avoid the agent on which `member` failed, and count the failure if the member was new."""
-    model, failure = context.model, _failure(member)
+def _back_off_after_failure(context: Context, member: Member) -> Context:
+    """Back off from the agent on which `member` failed, and count the failure if it was new."""
+    model, failure = context.model, _failure_kind(member)
     ports = frozenset[int]() if failure is Failure.ADDITION else member.ports
     agent_failures = back_off_from(
         model.agent_failures, {member.agent_id: ports}, failure, model.settings, context.now
     )
-    return _count_attempt(context.update(agent_failures=agent_failures), member)
+    return _count_failed_attempt(context.update(agent_failures=agent_failures), member)
 
 
-def _count_attempt(context: Context, member: Member) -> Context:
-    """Count a failed attempt to add a member, if `member` was launched not long ago."""
+def _count_failed_attempt(context: Context, member: Member) -> Context:
+    """Count a failed attempt to add a member, if `member` is a learner or has joined recently."""
     model, settings = context.model, context.model.settings
     since = model.joining_since.get(member.name)
     if since is None or not member.tasks:
         return context
     if member.role is Role.VOTER and context.now - since >= settings.retry_most:
         return context
-    heard = statuses(model, member)
-    ends = [of_an_end(member.name, status) for status in heard if status.dead]
-    about = {"said": heard[-1].complaint} if heard and heard[-1].complaint else {}
-    never = Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **about)
-    failure = ends[-1] if ends else never
+    task_statuses = statuses(model, member)
+    exit_reasons = [of_an_end(member.name, status) for status in task_statuses if status.dead]
+    details = (
+        {"said": task_statuses[-1].complaint}
+        if task_statuses and task_statuses[-1].complaint
+        else {}
+    )
+    never_served = Reason(
+        Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **details
+    )
+    failure = exit_reasons[-1] if exit_reasons else never_served
     if member.role is Role.LEARNER:
         context = count_failure(context)
     return context.update(attempts=model.attempts.failing(failure, settings, context.now))
 
 
-def _failure(member: Member) -> Failure:
-    """What has failed on the agent of `member`."""
+def _failure_kind(member: Member) -> Failure:
+    """Return how far `member` got before it failed: its addition, its launch, or serving."""
     if not member.tasks:
         return Failure.ADDITION
     return Failure.LAUNCH if member.role is Role.LEARNER else Failure.MEMBER

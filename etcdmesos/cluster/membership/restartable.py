@@ -36,35 +36,41 @@ from etcdmesos.mesos.offers import Offer
 
 
 @memoised
-def to_restart(model: Model, now: float) -> tuple[Member, ...]:
+def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     """Return the members to restart with their data as soon as their agents have capacity.
 
     Without a quorum this includes every member that left data, because an agent may be away for
     days.  It also includes data that was written off, because a disk may be mounted late.
     """
     if (seed := seed_of(model.record)) is not None:
-        watched = model.phase in ("reseeding", "restoring")
-        data_left = has_data(model, seed) or _replaced(model, seed, now)
-        return (seed,) if watched and data_left and artifacts_without_quorum(model, seed) else ()
-    if chooses_seed(model):
-        unfound = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
-        return tuple(member for member in unfound if _programs(model, member, now) is not None)
+        recovering = model.phase in ("reseeding", "restoring")
+        data_left = has_data(model, seed) or _agent_may_have_new_id(model, seed, now)
+        return (seed,) if recovering and data_left and artifacts_without_quorum(model, seed) else ()
+    if is_choosing_seed(model):
+        data_not_found = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
+        return tuple(
+            member
+            for member in data_not_found
+            if _restart_artifacts(model, member, now) is not None
+        )
     if not _may_restart(model, now):
         return ()
-    missing = quorum_missing(model, now)
+    no_quorum = quorum_missing(model, now)
     return tuple(
         member
         for member in model.record.members
         if (
-            has_data(model, member) or may_turn_up(model, member) or _replaced(model, member, now)
-            if missing
+            has_data(model, member)
+            or may_turn_up(model, member)
+            or _agent_may_have_new_id(model, member, now)
+            if no_quorum
             else restarts_in_place(model, member, now)
         )
-        and _programs(model, member, now) is not None
+        and _restart_artifacts(model, member, now) is not None
     )
 
 
-def chooses_seed(model: Model) -> bool:
+def is_choosing_seed(model: Model) -> bool:
     """Return whether a reseed is comparing the survivors, so that another copy can still count."""
     reseed = model.record.reseed
     holding = reseed is not None and reseed.stage is ReseedStage.HOLDING
@@ -78,33 +84,38 @@ def _may_restart(model: Model, now: float) -> bool:
     have not registered again.
     """
     if awaiting_launch_config(model) and model.under_way(ReadMasterState):
-        return False  # they go on with what they had, which is about to be known
+        return False  # members keep their launch config, which the master is about to report
     if model.phase == "reseeding":
-        return all_ended(model)  # which also ends the attempt
+        return all_ended(model)  # that also abandons the reseed
     if model.phase == "restoring":
-        return active_restore(model) is None  # it has just been taken back
+        return active_restore(model) is None  # the restore has just been rolled back
     if model.phase != "recovering":
         return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
     record = model.record
-    other = record.uninstalling or record.reseed or active_restore(model) or model.pause(now)
+    other_operation = (
+        record.uninstalling or record.reseed or active_restore(model) or model.pause(now)
+    )
     return (
-        readiness_blocker(model) is None and model.mesos.subscribed and record.served and not other
+        readiness_blocker(model) is None
+        and model.mesos.subscribed
+        and record.served
+        and not other_operation
     )
 
 
-def _replaced(model: Model, member: Member, now: float) -> bool:
+def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
     """Return whether the agent of `member` may have returned with another ID.
 
     Mesos then no longer knows the task, and the member does not answer.  If the member still runs,
     the new executor detects that.
     """
     unreported = model.mesos.unaccounted
-    unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unreported]
+    unseen_tasks = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unreported]
     silent = silent_for(model, member, now) > model.settings.probe_patience
-    return bool(unseen) and silent and left_data(model, member)
+    return bool(unseen_tasks) and silent and left_data(model, member)
 
 
-def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
+def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | None:
     """Return the programs for restarting `member`, or None if none fit its data."""
     return (
         artifacts_without_quorum(model, member)
@@ -115,10 +126,14 @@ def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
 
 def due(model: Model, now: float) -> Iterator[Member]:
     """Yield the members to restart whose delay after the last attempt is over."""
-    return (member for member in to_restart(model, now) if now >= restart_at(model, member))
+    return (
+        member
+        for member in members_to_restart(model, now)
+        if now >= earliest_restart_time(model, member)
+    )
 
 
-def restart_at(model: Model, member: Member) -> float:
+def earliest_restart_time(model: Model, member: Member) -> float:
     """Return the earliest time for the next restart of `member`."""
     if member.data_gone:
         return look_of(model, member).due_at
@@ -143,18 +158,22 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     Without a quorum no member can be added, so restarts may use the offers reserved for new
     members.
     """
-    missing = quorum_missing(model, now)
-    reserved = frozenset[str]() if missing else model.reserved_offers()
+    no_quorum = quorum_missing(model, now)
+    reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
     for member in due(model, now) if offers else ():
         claim = model.record.claim_of(member.name)
-        fit = of_its_machine(_fit(offers, model, member, missing), member, model.record)
-        fit = [offer for offer in fit if address_shortage(model, member, offer) is None]
-        programs = _programs(model, member, now)
+        candidates = of_its_machine(
+            _allowed_offers(offers, model, member, no_quorum), member, model.record
+        )
+        candidates = [
+            offer for offer in candidates if address_shortage(model, member, offer) is None
+        ]
+        programs = _restart_artifacts(model, member, now)
         if programs is None:
             continue
         for amounts in resource_choices(model, member):
-            if (place := own_place(fit, member, amounts, claim)) is not None:
+            if (place := own_place(candidates, member, amounts, claim)) is not None:
                 return Restartable(member, place, programs, amounts)
     return None
 
@@ -164,22 +183,26 @@ def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | N
 
     No member could join its cluster, and clients may have written to it.
     """
-    listed = member.tasks[-1].new_address or member.host
-    if member != seed_of(model.record) or offer.address == listed:
+    listed_address = member.tasks[-1].new_address or member.host
+    if member != seed_of(model.record) or offer.address == listed_address:
         return None
-    return Shortage(Lack.ADDRESS, f"the address changed from {listed} to {offer.address}")
+    return Shortage(Lack.ADDRESS, f"the address changed from {listed_address} to {offer.address}")
 
 
-def _fit(offers: Iterable[Offer], model: Model, member: Member, no_quorum: bool) -> list[Offer]:
+def _allowed_offers(
+    offers: Iterable[Offer], model: Model, member: Member, no_quorum: bool
+) -> list[Offer]:
     """Return the offers on which `member` may restart.
 
     The agent must run no other member and no task of this member.  Its hostname must not belong to
     another member.
     """
     elsewhere = (other for other in model.record.members if other.host != member.host)
-    names = {other.hostname for other in elsewhere} - {member.hostname}
-    excluded = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
+    other_hostnames = {other.hostname for other in elsewhere} - {member.hostname}
+    excluded_agents = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
     if model.settings.single_instance_per_agent:
         others = (other for other in model.record.members if other.name != member.name)
-        excluded |= {other.agent_id for other in others if other.tasks or not no_quorum}
-    return [o for o in offers if o.agent_id not in excluded and o.hostname not in names]
+        excluded_agents |= {other.agent_id for other in others if other.tasks or not no_quorum}
+    return [
+        o for o in offers if o.agent_id not in excluded_agents and o.hostname not in other_hostnames
+    ]

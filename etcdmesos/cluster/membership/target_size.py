@@ -1,4 +1,9 @@
-"""TODO."""
+"""This module applies -cluster-size to the record's target size.
+
+The operator's last request must win.  Schedulers are restarted with the same -cluster-size long
+after the operator has resized the cluster with a command.  So each value of the flag takes effect
+only once.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +14,10 @@ from etcdmesos.cluster.state.settings import Settings
 
 
 def with_size_given(record: Record, settings: Settings) -> Record:
-    """`record` with this scheduler's -cluster-size, if that value is given for the first time."""
-    given = record.sizes_given or (record.target_size,)
-    if settings.cluster_size_given and settings.cluster_size not in given:
+    """Return `record` with -cluster-size as its target size, unless that value was applied
+    before."""
+    applied_sizes = record.sizes_given or (record.target_size,)
+    if settings.cluster_size_given and settings.cluster_size not in applied_sizes:
         size = settings.cluster_size
-        return evolve(record, target_size=size, sizes_given=(*given, size))
-    return evolve(record, sizes_given=given)
+        return evolve(record, target_size=size, sizes_given=(*applied_sizes, size))
+    return evolve(record, sizes_given=applied_sizes)

@@ -1,1 +1,1 @@
-"""Where members run: constraints, agents that are chosen, and what is cut out of offers."""
+"""These modules choose the agents on which members run, and the resources to take from offers."""

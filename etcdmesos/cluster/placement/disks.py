@@ -1,4 +1,4 @@
-"""TODO."""
+"""This module chooses the disk of an agent on which a new member's volume is created."""
 
 from __future__ import annotations
 
@@ -10,45 +10,56 @@ from etcdmesos.cluster.state.settings import Settings, VolumeSettings, VolumeTyp
 from etcdmesos.mesos.resources import Resource, claim_of
 
 
-def disks_for(resources: Iterable[Resource], settings: Settings) -> int:
-    """For how many members there is a disk, and room for their sandboxes."""
-    wanted = settings.volumes
-    assert wanted is not None
-    disks = [disk for disk in resources if _fits(disk, wanted)]
-    if wanted.type is VolumeType.MOUNT:
+def volume_capacity(resources: Iterable[Resource], settings: Settings) -> int:
+    """Return how many members' volumes fit on the disks in `resources`."""
+    volume_settings = settings.volumes
+    assert volume_settings is not None
+    disks = [disk for disk in resources if _can_hold_volume(disk, volume_settings)]
+    if volume_settings.type is VolumeType.MOUNT:
         return len(disks)
-    if wanted.type is VolumeType.PATH:
-        return sum(int(disk.amount // wanted.size) for disk in disks)
-    # Volume and sandbox are on the same disk.
-    return sum(int(disk.amount // (wanted.size + settings.disk)) for disk in disks)
+    if volume_settings.type is VolumeType.PATH:
+        return sum(int(disk.amount // volume_settings.size) for disk in disks)
+    # The root disk must hold each member's sandbox as well as its volume.
+    return sum(int(disk.amount // (volume_settings.size + settings.disk)) for disk in disks)
 
 
-def cut_disk(
+def take_volume_disk(
     resources: tuple[Resource, ...], settings: Settings
 ) -> tuple[Resource | None, tuple[Resource, ...]]:
-    """(the disk for one volume, what is left of `resources`); (None, all) if no volume is wanted.
+    """Take the disk for one volume out of `resources`, and return it and the remaining resources.
 
-    Raises ValueError if no disk has room.
+    The disk is None if volumes are not used.  Raises ValueError if no disk is large enough.
     """
-    wanted = settings.volumes
-    if wanted is None:
+    volume_settings = settings.volumes
+    if volume_settings is None:
         return None, resources
-    beside = settings.disk if wanted.type is VolumeType.ROOT else 0.0
+    sandbox_size = settings.disk if volume_settings.type is VolumeType.ROOT else 0.0
     for index, disk in enumerate(resources):
-        if _fits(disk, wanted) and disk.amount >= wanted.size + beside:
-            size = disk.amount if wanted.type is VolumeType.MOUNT else wanted.size
+        if (
+            _can_hold_volume(disk, volume_settings)
+            and disk.amount >= volume_settings.size + sandbox_size
+        ):
+            size = disk.amount if volume_settings.type is VolumeType.MOUNT else volume_settings.size
             rest = evolve(disk, amount=round(disk.amount - size, 3))
-            left = (rest,) if rest.amount else ()
-            return evolve(disk, amount=size), (*resources[:index], *left, *resources[index + 1 :])
-    raise ValueError(f"no {wanted.type.value} disk has {wanted.size:g} MiB")
+            remainder = (rest,) if rest.amount else ()
+            return evolve(disk, amount=size), (
+                *resources[:index],
+                *remainder,
+                *resources[index + 1 :],
+            )
+    raise ValueError(f"no {volume_settings.type.value} disk has {volume_settings.size:g} MiB")
 
 
-def _fits(disk: Resource, wanted: VolumeSettings) -> bool:
-    """Whether a volume can be created on `disk`, and no member has reserved it."""
+def _can_hold_volume(disk: Resource, volume_settings: VolumeSettings) -> bool:
+    """Return whether a volume can be created on `disk`, and no member has reserved it."""
     if disk.name != "disk" or "revocable" in disk.tags or claim_of(disk) is not None:
         return False
     if "provider_id" in disk.tags:
         return False  # managed by a CSI plugin: Mesos creates volumes there in another way
-    about = disk.tags.get("disk", {})
-    kind = str(about.get("source", {}).get("type", VolumeType.ROOT.value)).lower()
-    return "persistence" not in about and kind == wanted.type.value and disk.amount >= wanted.size
+    disk_info = disk.tags.get("disk", {})
+    kind = str(disk_info.get("source", {}).get("type", VolumeType.ROOT.value)).lower()
+    return (
+        "persistence" not in disk_info
+        and kind == volume_settings.type.value
+        and disk.amount >= volume_settings.size
+    )

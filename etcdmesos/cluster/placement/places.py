@@ -1,8 +1,8 @@
-"""Turns offers into places: where members could run, and with which resources.  Pure.
+"""This module turns offers into placements (`Place`): an agent and the resources for one member.
 
-This runs at every step while offers are held, mostly to find that they are not enough yet.  So an
-agent's room is found by sums alone, and resources are cut out of offers only after an agent was
-selected.
+It runs at every step while offers are held, mostly to find that they are not enough yet.  So an
+agent's capacity is computed from sums alone, and resources are taken out of offers only after an
+agent was selected.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from attrs import define, evolve
 
-from etcdmesos.cluster.placement.disks import cut_disk, disks_for
+from etcdmesos.cluster.placement.disks import take_volume_disk, volume_capacity
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.placement import Lack, Place, Shortage
@@ -34,21 +34,18 @@ from etcdmesos.mesos.resources import (
     volume_id,
 )
 
-# The choice of the agent's disk for a new member's volume.
-
-
 PORTS = 2
-"""Ports that every member has: one for peers, one for clients."""
+"""Every member has this many ports: one for peers and one for clients."""
 
 
-def ports_of(settings: Settings) -> int:
-    """How many ports a member has; one more where its metrics have their own."""
+def ports_per_member(settings: Settings) -> int:
+    """Return how many ports a member needs, including a separate one for metrics if configured."""
     return PORTS + settings.plain_metrics
 
 
 @define
 class _Pool:
-    """What is left of one agent's offers while places are being cut out of them."""
+    """A pool holds one agent's offers, and the resources in them that no placement has taken."""
 
     offers: list[Offer]
     resources: tuple[Resource, ...]
@@ -65,65 +62,70 @@ def choose(
     doubtful: Mapping[str, frozenset[int]] = {},
     leaving: Collection[str] = (),
 ) -> tuple[Place, ...]:
-    """Up to `count` places for new members besides those `placed`; fewer if there is no room.
+    """Return placements for up to `count` new members, beside the members that are `placed`.
 
-    The places keep to `settings.constraints` in the order given.  With
-    `settings.single_instance_per_agent`, an agent gets no second member.  Within these rules
-    `selection.select` prefers some agents.  The lowest free ports are used, those in `doubtful`
-    last. The same offers always give the same places.
+    The placements satisfy `settings.constraints` in the order returned.  With
+    `settings.single_instance_per_agent`, no agent gets a second member.  The same offers always
+    give the same placements.
+
+    Other agents are preferred to those that are `backed_off`, `avoided` or `leaving`; see
+    `Candidate`.  The lowest free ports are used.  `doubtful` has, by agent, the ports of failed
+    members, which are used last.
     """
-    pools = _pools(offers)
-    chosen = _select(pools, count, settings, placed, backed_off, avoided, leaving)
+    pools = _pools_by_agent(offers)
+    chosen = _select_agents(pools, count, settings, placed, backed_off, avoided, leaving)
     places = []
-    for one in chosen:
-        pool = pools[one.agent_id]
-        ports = _free_ports(pool, ports_of(settings), doubtful.get(one.agent_id, frozenset()))
-        places.append(_cut(pool, settings, ports))
+    for candidate in chosen:
+        pool = pools[candidate.agent_id]
+        ports = _free_ports(
+            pool, ports_per_member(settings), doubtful.get(candidate.agent_id, frozenset())
+        )
+        places.append(_take_placement(pool, settings, ports))
     return tuple(places)
 
 
 def own_place(
     offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
 ) -> Place | None:
-    """Room for `member` on its former machine, with its former ports and its volume, if it has one;
-    None if `offers`, which are those of that machine, have none.
+    """Return a placement for restarting `member` with its ports and volume, or None if none fits.
 
-    The agent may have a new id by now.  Resources reserved for the member are labelled with
-    `claim`.
+    `offers` must be those of the member's machine, whose agent may have a new ID by now.  `claim`
+    is the label of the resources that are reserved for the member.
     """
     ports, plain_metrics = (member.peer_port, member.client_port), settings.plain_metrics
-    for pool in _pools(offers).values():
+    for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
-        wanted = settings.memory
-        settings = _as_reserved(settings, claimed(pool.resources, claim))
+        wanted_memory = settings.memory
+        settings = _limit_to_reservation(settings, claimed(pool.resources, claim))
         pool.resources = opened(pool.resources, claim)
-        larger = evolve(settings, memory=wanted)
-        settings = larger if _capacity(pool.resources, larger) else settings
-        offered = port_ranges(pool.resources)
-        has_ports = all(any(r.begin <= port <= r.end for r in offered) for port in ports)
+        # The reserved memory is enough, but use the full amount if the agent has it.
+        with_wanted_memory = evolve(settings, memory=wanted_memory)
+        settings = with_wanted_memory if _capacity(pool.resources, with_wanted_memory) else settings
+        offered_ports = port_ranges(pool.resources)
+        has_ports = all(any(r.begin <= port <= r.end for r in offered_ports) for port in ports)
         if has_ports and _capacity(pool.resources, settings) and (volumes or not member.volume):
-            more = _metrics_port(pool, member) if plain_metrics else ()
-            place = _cut(pool, settings, (*ports, *more))
+            metrics_ports = _restart_metrics_ports(pool, member) if plain_metrics else ()
+            place = _take_placement(pool, settings, (*ports, *metrics_ports))
             return evolve(place, volume=volumes[0]) if member.volume else place
     return None
 
 
-def own_shortage(
+def restart_shortage(
     offers: Sequence[Offer], member: Member, settings: Settings, claim: Claim
 ) -> Shortage | None:
     """Return what the `offers` of the member's machine lack for a restart, or None."""
     resources = tuple(resource for offer in offers for resource in offer.resources)
-    settings = _as_reserved(settings, claimed(resources, claim))
+    settings = _limit_to_reservation(settings, claimed(resources, claim))
     offer = evolve(offers[0], resources=opened(resources, claim))
-    offered = port_ranges(offer.resources)
-    short = [
+    offered_ports = port_ranges(offer.resources)
+    port_problems = [
         f"port {port} is unavailable"
         for port in (member.peer_port, member.client_port)
-        if not any(r.begin <= port <= r.end for r in offered)
+        if not any(r.begin <= port <= r.end for r in offered_ports)
     ]
-    if member.volume and all(volume_id(one) != claim.volume_id for one in resources):
-        return Shortage(Lack.VOLUME, " and ".join([*short, "its volume is missing"]))
-    text = " and ".join(short or lacking([offer], settings).values())
+    if member.volume and all(volume_id(resource) != claim.volume_id for resource in resources):
+        return Shortage(Lack.VOLUME, " and ".join([*port_problems, "its volume is missing"]))
+    text = " and ".join(port_problems or lacking([offer], settings).values())
     return Shortage(Lack.CAPACITY, text) if text else None
 
 
@@ -137,36 +139,41 @@ def of_its_machine(offers: Sequence[Offer], member: Member, record: Record) -> l
     for offer in offers if member.volume else ():
         if volume in map(volume_id, offer.resources):
             return [other for other in offers if other.agent_id == offer.agent_id]
-    named = [offer for offer in offers if offer.hostname == member.hostname]
-    if unmoved := [offer for offer in named or offers if offer.address == member.host]:
-        return unmoved
+    same_name = [offer for offer in offers if offer.hostname == member.hostname]
+    if same_address := [offer for offer in same_name or offers if offer.address == member.host]:
+        return same_address
     # Machines that were cloned may all have the same name.
     cloned = any(m.hostname == member.hostname and m.host != member.host for m in record.members)
-    return [offer for offer in named if offer.agent_id == member.agent_id or not cloned]
+    return [offer for offer in same_name if offer.agent_id == member.agent_id or not cloned]
 
 
-def _metrics_port(pool: _Pool, member: Member) -> tuple[int, ...]:
-    """The port for the metrics of a member that returns: as before, or any other; without one it
-    returns, too."""
+def _restart_metrics_ports(pool: _Pool, member: Member) -> tuple[int, ...]:
+    """Return the metrics port for a restart: the previous one if it is offered, or else any other.
+
+    The result is empty if no port is free.  The member then restarts without one.
+    """
     taken = {member.peer_port, member.client_port}
     free = [port for port in lowest_ports(pool.resources, 3) if port not in taken]
-    offered = port_ranges(pool.resources)
-    if any(r.begin <= member.metrics_port <= r.end for r in offered):
+    offered_ports = port_ranges(pool.resources)
+    if any(r.begin <= member.metrics_port <= r.end for r in offered_ports):
         return (member.metrics_port,)
     return tuple(free[:1])
 
 
-def _as_reserved(settings: Settings, resources: tuple[Resource, ...]) -> Settings:
-    """`settings` for restarting a member: it needs no new volume nor a port for metrics, and its
-    reserved resources are enough, even if new members get more."""
-    held = sums(opened(resources, claim_of(resources[0]))) if resources else Sums()
+def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...]) -> Settings:
+    """Return `settings` reduced to what a member needs to restart on its reserved `own_resources`.
+
+    It needs no new volume and no metrics port.  What is reserved for it is enough, even if new
+    members get more.
+    """
+    reserved = sums(opened(own_resources, claim_of(own_resources[0]))) if own_resources else Sums()
     return evolve(
         settings,
         volumes=None,
         plain_metrics=False,
-        cpus=min(settings.cpus, held.cpus / 1000 or settings.cpus),
-        memory=min(settings.memory, held.mem / 1000 or settings.memory),
-        disk=min(settings.disk, held.disk / 1000 or settings.disk),
+        cpus=min(settings.cpus, reserved.cpus / 1000 or settings.cpus),
+        memory=min(settings.memory, reserved.mem / 1000 or settings.memory),
+        disk=min(settings.disk, reserved.disk / 1000 or settings.disk),
     )
 
 
@@ -176,8 +183,8 @@ def room(
     settings: Settings,
     placed: Sequence[Placed] = (),
 ) -> int:
-    """For how many of `count` new members `choose` would find places."""
-    return len(_select(_pools(offers), count, settings, placed))
+    """Return for how many of `count` new members `choose` would find a placement."""
+    return len(_select_agents(_pools_by_agent(offers), count, settings, placed))
 
 
 def excluded(
@@ -186,58 +193,70 @@ def excluded(
     settings: Settings,
     placed: Sequence[Placed] = (),
 ) -> dict[str, str]:
-    """If there is no place for `count` members: the agents with room that constraints exclude, each
-    with its constraint in words."""
-    pools = _pools(offers)
-    chosen = _select(pools, count, settings, placed)
+    """Return, by agent ID, the constraint that excludes an agent that has room for a member.
+
+    The result is empty if all `count` new members can be placed.
+    """
+    pools = _pools_by_agent(offers)
+    chosen = _select_agents(pools, count, settings, placed)
     if len(chosen) >= count:
         return {}
-    beside = [*placed, *(pools[candidate.agent_id].offers[0] for candidate in chosen)]
-    taken = {one.agent_id for one in beside} if settings.single_instance_per_agent else set()
+    neighbours = [*placed, *(pools[candidate.agent_id].offers[0] for candidate in chosen)]
+    occupied = (
+        {neighbour.agent_id for neighbour in neighbours}
+        if settings.single_instance_per_agent
+        else set()
+    )
     return {
         agent: str(constraint)
         for agent, pool in pools.items()
-        if agent not in taken
+        if agent not in occupied
         and _capacity(pool.resources, settings)
-        and (constraint := first_violated(settings.constraints, pool.offers[0], beside)) is not None
+        and (constraint := first_violated(settings.constraints, pool.offers[0], neighbours))
+        is not None
     }
 
 
 def suitable(offer: Offer, settings: Settings) -> bool:
-    """Whether a member would fit into this offer alone."""
+    """Return whether a member would fit into this offer alone."""
     return not lacking([offer], settings)
 
 
 def shortage(offers: Iterable[Offer], settings: Settings) -> str:
-    """What the agents of `offers` lack for a member, in words; "" for nothing."""
+    """Describe what each agent of `offers` lacks for a member.  Return "" if all have room."""
     offers = tuple(offers)
     hosts = {offer.agent_id: offer.hostname for offer in offers}
-    short = lacking(offers, settings)
-    return ", ".join(f"{hosts[agent]} ({words})" for agent, words in short.items())
+    missing = lacking(offers, settings)
+    return ", ".join(f"{hosts[agent]} ({description})" for agent, description in missing.items())
 
 
 def lacking(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
-    """The agents of `offers` without room for a member, and what each has too little of."""
-    short = {}
-    for agent, pool in _pools(offers).items():
+    """Return, for each agent of `offers` without room for a member, a text that says what it
+    lacks."""
+    missing = {}
+    for agent, pool in _pools_by_agent(offers).items():
         if _capacity(pool.resources, settings):
             continue
-        held = sums(pool.resources)
-        wants = (
-            ("cpus", held.cpus, settings.cpus),
-            ("mem", held.mem, settings.memory),
-            ("disk", held.disk, settings.disk),
+        offered = sums(pool.resources)
+        needs = (
+            ("cpus", offered.cpus, settings.cpus),
+            ("mem", offered.mem, settings.memory),
+            ("disk", offered.disk, settings.disk),
         )
-        too_little = [f"{name} < {want:g}" for name, have, want in wants if have < _exact(want)]
-        if not too_little and settings.volumes and not disks_for(pool.resources, settings):
+        too_little = [
+            f"{name} < {needed:g}"
+            for name, available, needed in needs
+            if available < _thousandths(needed)
+        ]
+        if not too_little and settings.volumes and not volume_capacity(pool.resources, settings):
             too_little.append(f"{settings.volumes.type.value} disk < {settings.volumes.size:g}")
-        if held.ports < ports_of(settings):
-            too_little.append(f"ports < {ports_of(settings)}")
-        short[agent] = " and ".join(too_little)
-    return short
+        if offered.ports < ports_per_member(settings):
+            too_little.append(f"ports < {ports_per_member(settings)}")
+        missing[agent] = " and ".join(too_little)
+    return missing
 
 
-def _select(
+def _select_agents(
     pools: Mapping[str, _Pool],
     count: int,
     settings: Settings,
@@ -246,8 +265,9 @@ def _select(
     avoided: Collection[str] = (),
     leaving: Collection[str] = (),
 ) -> tuple[Candidate, ...]:
-    single = settings.single_instance_per_agent
-    occupied = {member.agent_id for member in placed} if single else ()
+    """Return an agent for each of up to `count` new members, among the agents that have room."""
+    one_per_agent = settings.single_instance_per_agent
+    occupied = {member.agent_id for member in placed} if one_per_agent else ()
     candidates = []
     for agent, pool in pools.items():
         if agent in occupied:
@@ -260,7 +280,7 @@ def _select(
             Candidate(
                 agent_id=agent,
                 zone=(offer.region, offer.zone),
-                room=1 if single else capacity,
+                room=1 if one_per_agent else capacity,
                 values=tuple(constraint.value_of(offer) for constraint in settings.constraints),
                 backed_off=agent in backed_off,
                 avoided=agent in avoided,
@@ -272,25 +292,29 @@ def _select(
 
 
 def _capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
-    """How many members fit into `resources`, in whatever roles and pieces they are offered."""
-    held = sums(resources)
-    wants = (
-        (held.cpus, _exact(settings.cpus)),
-        (held.mem, _exact(settings.memory)),
-        (held.disk, _exact(settings.disk)),
+    """Return how many members fit into `resources`, however they are split by role or offer."""
+    offered = sums(resources)
+    needs = (
+        (offered.cpus, _thousandths(settings.cpus)),
+        (offered.mem, _thousandths(settings.memory)),
+        (offered.disk, _thousandths(settings.disk)),
     )
-    fits = [have // want for have, want in wants if want > 0]
-    most = min(held.ports // ports_of(settings), *fits)
-    return most if settings.volumes is None else min(most, disks_for(resources, settings))
+    counts = [available // needed for available, needed in needs if needed > 0]
+    capacity = min(offered.ports // ports_per_member(settings), *counts)
+    return (
+        capacity
+        if settings.volumes is None
+        else min(capacity, volume_capacity(resources, settings))
+    )
 
 
-def _exact(amount: float) -> int:
-    """In thousandths, like Mesos' own scalars."""
+def _thousandths(amount: float) -> int:
+    """Return `amount` in thousandths, the precision of Mesos' scalar resources."""
     return round(amount * 1000)
 
 
-def _pools(offers: Iterable[Offer]) -> dict[str, _Pool]:
-    """By agent, everything that it offers."""
+def _pools_by_agent(offers: Iterable[Offer]) -> dict[str, _Pool]:
+    """Merge `offers` into one pool for each agent ID."""
     pools: dict[str, _Pool] = {}
     for offer in sorted(offers, key=_offer_id):
         pool = pools.get(offer.agent_id)
@@ -306,23 +330,26 @@ def _offer_id(offer: Offer) -> str:
     return offer.id
 
 
-def _free_ports(pool: _Pool, count: int, doubtful: frozenset[int]) -> tuple[int, ...]:
-    """The lowest free ports."""
-    # More are requested, as some already belong to other members on this agent.
-    many = lowest_ports(pool.resources, count + len(pool.used_ports | doubtful))
-    free = [port for port in many if port not in pool.used_ports]
-    return tuple(sorted(free, key=lambda port: port in doubtful)[:count])
+def _free_ports(pool: _Pool, count: int, failed_ports: frozenset[int]) -> tuple[int, ...]:
+    """Return the `count` lowest free ports of `pool`.  `failed_ports` are used last."""
+    # Fetch additional ports, to make up for those of other new members and those that failed.
+    lowest = lowest_ports(pool.resources, count + len(pool.used_ports | failed_ports))
+    free = [port for port in lowest if port not in pool.used_ports]
+    return tuple(sorted(free, key=lambda port: port in failed_ports)[:count])
 
 
-def _cut(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Place:
-    """One member's share of `pool`, taken out of it.  Raises ValueError when it does not fit."""
-    peer_port, client_port, *more = ports
-    volume, rest = cut_disk(pool.resources, settings)
-    executor, rest = _take(
+def _take_placement(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Place:
+    """Take one member's resources out of `pool`, and return its placement.
+
+    Raises ValueError if the member does not fit.
+    """
+    peer_port, client_port, *metrics_ports = ports
+    volume, rest = take_volume_disk(pool.resources, settings)
+    executor_resources, rest = _take_scalars(
         rest,
         (("cpus", settings.executor_cpus), ("mem", settings.executor_memory)),
     )
-    task, rest = _take(
+    task_resources, rest = _take_scalars(
         rest,
         (
             ("cpus", settings.cpus - settings.executor_cpus),
@@ -343,19 +370,22 @@ def _cut(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Place:
         attributes=offer.attributes,
         peer_port=peer_port,
         client_port=client_port,
-        metrics_port=more[0] if more else 0,
-        resources=(*task, *take_ports(pool.resources, ports)),
-        executor_resources=executor,
+        metrics_port=metrics_ports[0] if metrics_ports else 0,
+        resources=(*task_resources, *take_ports(pool.resources, ports)),
+        executor_resources=executor_resources,
         volume=volume,
     )
 
 
-def _take(
-    resources: tuple[Resource, ...], wants: Iterable[tuple[str, float]]
+def _take_scalars(
+    resources: tuple[Resource, ...], amounts: Iterable[tuple[str, float]]
 ) -> tuple[tuple[Resource, ...], tuple[Resource, ...]]:
-    """(taken, left).  Raises ValueError when `resources` hold less than wanted."""
+    """Take the named `amounts` out of `resources`, and return what was taken and what remains.
+
+    Raises ValueError if `resources` have too little.
+    """
     taken: list[Resource] = []
-    for name, amount in wants:
+    for name, amount in amounts:
         part = take_scalar(resources, name, round(amount, 3))
         resources = subtract_scalars(resources, part)
         taken += part

@@ -1,9 +1,11 @@
-"""Selects the agents for new members: no constraint is broken, and members are spread over zones.
+"""This module selects agents for new members, within the constraints and spread over zones.
 
-Greedy selection is not enough: with two constraints, the agent that looks best can leave no place
+Greedy selection is not enough: with two constraints, the agent that looks best can leave no agent
 for the last member.  So all ways to place up to seven members are tried, within a limit
-(`STEPS_MOST`) that only very large and unusual clusters reach.  `places.py` works out what fits
-where.  Pure.
+(`MAX_SEARCH_STEPS`) that only very large and unusual clusters reach.  `places.py` works out how
+many members fit on each agent.
+
+The module also tracks recent failures on agents, which make them less preferred.
 """
 
 from __future__ import annotations
@@ -19,15 +21,15 @@ from etcdmesos.cluster.state.placement import AgentFailures, Failure
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.statemachine.asking import doubling
 
-STEPS_MOST = 2000
-"""Steps after which the search ends with the best it has found."""
+MAX_SEARCH_STEPS = 2000
+"""After this many steps, the search stops and returns its best result."""
 
-Values = tuple[str | None, ...]
-"""An agent's value for the field of each constraint, in their order; None if it has none."""
+ConstraintValues = tuple[str | None, ...]
+"""These are an agent's values for the fields of the constraints, in order.  None means unset."""
 
 
 class Placed(Agent, Protocol):
-    """A member with its agent."""
+    """This is a member that already has an agent."""
 
     @property
     def agent_id(self) -> str: ...
@@ -35,21 +37,21 @@ class Placed(Agent, Protocol):
 
 @frozen(kw_only=True)
 class Candidate:
-    """An agent with room for up to `room` new members."""
+    """A candidate is an agent that may take up to `room` new members."""
 
     agent_id: str
     zone: tuple[str, str]
-    """Region and zone: zones of different regions may have the same name."""
+    """This is (region, zone), because zones of different regions may have the same name."""
     room: int
-    values: Values
+    values: ConstraintValues
     backed_off: bool
-    """Something failed here: others in the same zone are preferred."""
+    """Something failed on the agent recently, so others in the same zone are preferred."""
     avoided: bool
-    """Nothing works here: all others are preferred."""
+    """The agent seems broken, so all others are preferred."""
     leaving: bool = False
-    """It will be down for maintenance: others are preferred, in any zone."""
+    """The agent is scheduled for maintenance, so others are preferred, in any zone."""
     spare: int = 0
-    """How many members would fit by resources alone."""
+    """This many members would fit on the agent by its resources alone."""
 
 
 def select(
@@ -58,86 +60,95 @@ def select(
     constraints: Sequence[Constraint],
     placed: Sequence[Placed] = (),
 ) -> tuple[Candidate, ...]:
-    """Agents for `count` new members besides those `placed`, one for each, in an order in which the
-    constraints admit them; fewer if there is no room for all.
+    """Return an agent for each of `count` new members, or fewer if not all can be placed.
+
+    The result is in an order in which the constraints admit the agents, beside the members that are
+    already `placed`.
 
     For each member, agents are preferred in this order: not avoided, not going down for
     maintenance, in the zone with the fewest members, with the fewest members themselves, without
-    recent failures, with the most room to spare, with the lowest id.
+    recent failures, with the most room to spare, with the lowest ID.
     """
-    taken = [[constraint.value_of(member) for member in placed] for constraint in constraints]
-    possible = [
+    used_values = [[constraint.value_of(member) for member in placed] for constraint in constraints]
+    eligible = [
         candidate
         for candidate in candidates
         if candidate.room > 0
         and all(
             constraint.admits(value, values if constraint.lasting else ())
-            for constraint, value, values in zip(constraints, candidate.values, taken, strict=True)
+            for constraint, value, values in zip(
+                constraints, candidate.values, used_values, strict=True
+            )
         )
     ]
     search = _Search(
         constraints=constraints,
-        candidates=possible,
-        kinds=_kinds(possible, constraints, taken),
-        taken=taken,
+        candidates=eligible,
+        kinds=_agent_kinds(eligible, constraints, used_values),
+        used_values=used_values,
         zones=Counter((member.region, member.zone) for member in placed),
         members=Counter(member.agent_id for member in placed),
     )
-    search.reach(min(count, _most(possible, constraints, taken)))
+    search.extend_to(min(count, _max_placeable(eligible, constraints, used_values)))
     return search.best
 
 
 @define(kw_only=True)
 class _Search:
-    """A depth-first search that tries preferred agents first, so its first result is the best."""
+    """This depth-first search tries preferred agents first, so its first result is the best."""
 
     constraints: Sequence[Constraint]
     candidates: Sequence[Candidate]
-    kinds: dict[str, Values]
-    """By agent: agents of the same kind are interchangeable."""
-    taken: list[list[str | None]]
-    """Per constraint, the values of all members placed so far."""
+    kinds: dict[str, ConstraintValues]
+    """This maps each agent ID to its kind.  Agents of the same kind are interchangeable."""
+    used_values: list[list[str | None]]
+    """For each constraint, these are the values of all members placed so far."""
     zones: Counter[tuple[str, str]]
+    """This counts the existing and the chosen members in each zone."""
     members: Counter[str]
-    """By agent."""
+    """This counts the existing and the chosen members on each agent."""
     chosen: list[Candidate] = field(factory=list)
     best: tuple[Candidate, ...] = ()
     used: Counter[str] = field(factory=Counter)
-    """Members chosen so far, by agent."""
-    hopeless: set[frozenset[tuple[Values, int]]] = field(factory=set)
-    """Choices, as numbers of agents of each kind, that can't be completed."""
+    """This counts only the chosen members on each agent."""
+    dead_ends: set[frozenset[tuple[ConstraintValues, int]]] = field(factory=set)
+    """These partial choices cannot be completed.  Each is a number of agents of each kind."""
     steps: int = 0
 
-    def reach(self, goal: int) -> bool:
-        """Choose agents until there are `goal`; False if that is not possible from here."""
+    def extend_to(self, goal: int) -> bool:
+        """Extend `chosen` to `goal` agents by backtracking, and return whether that succeeded.
+
+        `best` keeps the longest choice that was seen.
+        """
         if len(self.chosen) > len(self.best):
             self.best = tuple(self.chosen)
         if len(self.chosen) >= goal:
             return True
-        here = frozenset(Counter(self.kinds[c.agent_id] for c in self.chosen).items())
-        if here in self.hopeless or self.steps >= STEPS_MOST:
+        kind_counts = frozenset(Counter(self.kinds[c.agent_id] for c in self.chosen).items())
+        if kind_counts in self.dead_ends or self.steps >= MAX_SEARCH_STEPS:
             return False
         self.steps += 1
         for candidate in self._preferred():
-            self._take(candidate)
-            if self.reach(goal):
+            self._push(candidate)
+            if self.extend_to(goal):
                 return True
-            self._give_back()
-        self.hopeless.add(here)
+            self._pop()
+        self.dead_ends.add(kind_counts)
         return False
 
     def _preferred(self) -> Iterator[Candidate]:
-        """The agents that may be next, the best of each kind, best first."""
-        open_here = [c for c in self.candidates if self.used[c.agent_id] < c.room]
-        tried: set[Values] = set()
-        for candidate in sorted(open_here, key=self._rank):
+        """Yield the best agent of each kind that may take the next member, best first."""
+        with_room = [c for c in self.candidates if self.used[c.agent_id] < c.room]
+        tried_kinds: set[ConstraintValues] = set()
+        for candidate in sorted(with_room, key=self._rank):
             kind = self.kinds[candidate.agent_id]
-            if kind not in tried:
-                tried.add(kind)
+            if kind not in tried_kinds:
+                tried_kinds.add(kind)
                 if self._admitted(candidate):
                     yield candidate
 
     def _rank(self, candidate: Candidate) -> tuple[bool, bool, int, int, bool, int, str]:
+        """Return the sort key of `candidate`.  The agent with the lowest key is preferred."""
         return (
             candidate.avoided,
             candidate.leaving,
@@ -149,77 +160,83 @@ class _Search:
         )
 
     def _admitted(self, candidate: Candidate) -> bool:
-        together = zip(self.constraints, candidate.values, self.taken, strict=True)
-        return all(constraint.admits(value, values) for constraint, value, values in together)
+        """Return whether every constraint allows another member on `candidate`."""
+        checks = zip(self.constraints, candidate.values, self.used_values, strict=True)
+        return all(constraint.admits(value, values) for constraint, value, values in checks)
 
-    def _take(self, candidate: Candidate) -> None:
+    def _push(self, candidate: Candidate) -> None:
+        """Add `candidate` to the current choice, and count its member."""
         self.chosen.append(candidate)
-        for value, values in zip(candidate.values, self.taken, strict=True):
+        for value, values in zip(candidate.values, self.used_values, strict=True):
             values.append(value)
-        for counted in (self.members, self.used):
-            counted[candidate.agent_id] += 1
+        for counter in (self.members, self.used):
+            counter[candidate.agent_id] += 1
         self.zones[candidate.zone] += 1
 
-    def _give_back(self) -> None:
+    def _pop(self) -> None:
+        """Remove the last candidate from the current choice, which undoes `_push`."""
         candidate = self.chosen.pop()
-        for values in self.taken:
+        for values in self.used_values:
             values.pop()
-        for counted in (self.members, self.used):
-            counted[candidate.agent_id] -= 1
+        for counter in (self.members, self.used):
+            counter[candidate.agent_id] -= 1
         self.zones[candidate.zone] -= 1
 
 
-def _kinds(
+def _agent_kinds(
     candidates: Sequence[Candidate],
     constraints: Sequence[Constraint],
-    taken: Sequence[Sequence[str | None]],
-) -> dict[str, Values]:
-    """By agent, the values that can still make a difference; None for the others.
+    used_values: Sequence[Sequence[str | None]],
+) -> dict[str, ConstraintValues]:
+    """Return each agent's kind: its constraint values, with None for those that limit nothing.
 
-    A hostname that must be unique makes no difference while only one member fits on that host.
+    For example, a hostname that must be unique limits nothing if only one member fits on that host.
     Without this, every agent would be of its own kind, and the search would try all of them in
     every order.
     """
-    differing = []
+    limiting_values = []
     for index, constraint in enumerate(constraints):
         room = _room_by_value(candidates, index)
-        differing.append({v for v in room if not _free(constraint, v, room[v], taken[index])})
+        limiting_values.append(
+            {v for v in room if not _never_limits(constraint, v, room[v], used_values[index])}
+        )
     return {
         candidate.agent_id: tuple(
-            value if value in differing[index] else None
+            value if value in limiting_values[index] else None
             for index, value in enumerate(candidate.values)
         )
         for candidate in candidates
     }
 
 
-def _free(
-    constraint: Constraint, value: str | None, room: int, taken: Sequence[str | None]
+def _never_limits(
+    constraint: Constraint, value: str | None, room: int, used_values: Sequence[str | None]
 ) -> bool:
-    """Whether the constraint admits as many members with `value` as there is room for."""
+    """Return whether `constraint` admits all the `room` members that fit on agents with `value`."""
     if constraint.operator in (Operator.UNIQUE, Operator.MAX_PER):
-        return room <= constraint.number - taken.count(value)
+        return room <= constraint.number - used_values.count(value)
     return constraint.operator in (Operator.LIKE, Operator.UNLIKE)
 
 
-def _most(
+def _max_placeable(
     candidates: Sequence[Candidate],
     constraints: Sequence[Constraint],
-    taken: Sequence[Sequence[str | None]],
+    used_values: Sequence[Sequence[str | None]],
 ) -> int:
-    """An upper limit for the number of members that can be placed."""
-    most = sum(candidate.room for candidate in candidates)
+    """Return an upper bound for the number of members that can be placed on `candidates`."""
+    bound = sum(candidate.room for candidate in candidates)
     for index, constraint in enumerate(constraints):
         room = _room_by_value(candidates, index)
         if constraint.operator in (Operator.UNIQUE, Operator.MAX_PER):
-            left = {v: constraint.number - taken[index].count(v) for v in room}
-            most = min(most, sum(min(room[v], left[v]) for v in room))
+            allowed = {v: constraint.number - used_values[index].count(v) for v in room}
+            bound = min(bound, sum(min(room[v], allowed[v]) for v in room))
         elif constraint.operator is Operator.CLUSTER:
-            most = min(most, max(room.values(), default=0))
-    return most
+            bound = min(bound, max(room.values(), default=0))
+    return bound
 
 
 def _room_by_value(candidates: Sequence[Candidate], index: int) -> Counter[str | None]:
+    """Return how many members fit on the agents with each value of the constraint at `index`."""
     room: Counter[str | None] = Counter()
     for candidate in candidates:
         room[candidate.values[index]] += candidate.room
@@ -233,37 +250,44 @@ def back_off_from(
     settings: Settings,
     now: float,
 ) -> dict[str, AgentFailures]:
-    """`agent_failures` after another failure, without old ones.
+    """Return `agent_failures` with a new `failure` on each agent in `failed`.
 
-    `failed` maps agents to the ports of what failed there.
+    `failed` maps agent IDs to the ports of the members that failed there.  The backoff doubles with
+    each failure in a row, and old failures are dropped.
     """
-    most = settings.agent_backoff_max
-    recent = {agent: one for agent, one in agent_failures.items() if now < one.until + most}
+    max_backoff = settings.agent_backoff_max
+    recent = {
+        agent: history
+        for agent, history in agent_failures.items()
+        if now < history.until + max_backoff
+    }
     for agent, ports in failed.items():
-        before = recent.get(agent, _NEVER)
-        failures = before.failures + (failure is not Failure.ADDITION)
-        seconds = doubling(settings.agent_backoff, most, max(1, failures))
+        previous = recent.get(agent, _NO_FAILURES)
+        failures = previous.failures + (failure is not Failure.ADDITION)
+        seconds = doubling(settings.agent_backoff, max_backoff, max(1, failures))
         recent[agent] = AgentFailures(
-            failures=failures, until=now + seconds, last=failure, ports=before.ports | ports
+            failures=failures, until=now + seconds, last=failure, ports=previous.ports | ports
         )
     return recent
 
 
-_NEVER = AgentFailures(failures=0, until=0.0, last=Failure.ADDITION)
+_NO_FAILURES = AgentFailures(failures=0, until=0.0, last=Failure.ADDITION)
 
 
 def backed_off_at(agent_failures: Mapping[str, AgentFailures], now: float) -> frozenset[str]:
-    """The agents where something failed lately at `now`, avoided or not."""
-    return frozenset(agent for agent, one in agent_failures.items() if now < one.until)
+    """Return the agents that are still in their backoff after a failure, avoided or not."""
+    return frozenset(agent for agent, history in agent_failures.items() if now < history.until)
 
 
 def avoided_at(agent_failures: Mapping[str, AgentFailures], now: float) -> frozenset[str]:
-    """The agents that are avoided at `now`."""
+    """Return the agents that are still in their backoff and seem broken."""
     return frozenset(
-        agent for agent, one in agent_failures.items() if now < one.until and one.avoided
+        agent
+        for agent, history in agent_failures.items()
+        if now < history.until and history.avoided
     )
 
 
 def ports_of_failures(agent_failures: Mapping[str, AgentFailures]) -> dict[str, frozenset[int]]:
-    """By agent, the ports to use only if there are no others."""
-    return {agent: one.ports for agent, one in agent_failures.items()}
+    """Return, by agent ID, the ports of failed members, which are used only as a last resort."""
+    return {agent: history.ports for agent, history in agent_failures.items()}

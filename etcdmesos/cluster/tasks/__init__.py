@@ -1,1 +1,1 @@
-"""A member as a task of Mesos: how it is launched, recognised by its labels, and killed."""
+"""These modules build, label and kill the members' Mesos tasks, and message their executors."""

@@ -1,4 +1,8 @@
-"""TODO."""
+"""This module writes and parses the labels of a member's task.
+
+The master keeps the labels, so a lost record can be rebuilt from them.  They are public, so they
+must not contain secrets.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +19,23 @@ PREFIX = "etcd-mesos/"
 
 
 CLUSTER = f"{PREFIX}cluster"
-"""The label with the cluster's name."""
+"""This label holds the cluster's name."""
 
 
 AUTO_COMPACTION = "auto-compaction"
-"""A label for the whole cluster; only set if it is on record."""
+"""This label holds the cluster's auto-compaction setting, if the record has one."""
 
 
 CERTIFIED = "certified"
-"""A label of members that have a certificate, but also accept connections without TLS."""
+"""This label marks a member that has a certificate, but also accepts connections without TLS."""
 
 
 METRICS_PORT = "metrics-port"
-"""A label of members that have one."""
+"""This label holds the member's separate port for metrics, if it has one."""
 
 
 VOLUME = "volume"
-"""A label of members whose data is on a persistent volume: its size in MiB."""
+"""This label holds the size in MiB of the member's persistent volume, if it has one."""
 
 
 LEFTOVER = "leftover"
@@ -39,8 +43,8 @@ LEFTOVER = "leftover"
 
 
 def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
-    """The labels of `member`'s task, as (key, value)."""
-    texts = {
+    """Return the labels for the task of `member`, as (key, value) pairs."""
+    labels = {
         "cluster": record.cluster_name,
         "member": member.name,
         "generation": str(member.generation),
@@ -58,43 +62,46 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
         "artifact": member.artifact,
     }
     if record.auto_compaction:
-        texts[AUTO_COMPACTION] = record.auto_compaction
+        labels[AUTO_COMPACTION] = record.auto_compaction
     if member.certified:
-        texts[CERTIFIED] = "true"
+        labels[CERTIFIED] = "true"
     if member.metrics_port:
-        texts[METRICS_PORT] = str(member.metrics_port)
+        labels[METRICS_PORT] = str(member.metrics_port)
     if member.volume:
-        texts[VOLUME] = str(member.volume)
-    return tuple((PREFIX + key, text) for key, text in texts.items())
+        labels[VOLUME] = str(member.volume)
+    return tuple((PREFIX + key, text) for key, text in labels.items())
 
 
 @frozen(kw_only=True)
 class Labels:
-    """The labels of one of our members' tasks, as read from the master."""
+    """These are the labels of a member's task, as read from the master."""
 
     texts: Mapping[str, str]
+    """This maps each label's key, without `PREFIX`, to its value."""
 
     @classmethod
     def of(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """The labels of a task of this cluster and framework; None for any other."""
+        """Parse a task's labels.  Return None unless it is a member of this cluster and
+        framework."""
         texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
-        read = cls(texts=texts)
+        parsed = cls(texts=texts)
         try:
-            token = f"{cluster_name}-{framework_id}-{read.generation}"
-            read.member()
+            token = f"{cluster_name}-{framework_id}-{parsed.generation}"
+            parsed.member()  # raises if a label is missing or invalid
         except (KeyError, ValueError, AttributeError):
             return None
-        ours = (texts.get("cluster"), texts.get("token")) == (cluster_name, token)
-        return read if ours else None
+        is_own_task = (texts.get("cluster"), texts.get("token")) == (cluster_name, token)
+        return parsed if is_own_task else None
 
     @classmethod
     def of_any(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """Like `of`, but also accept the task of a leftover."""
+        """Parse a task's labels like `of`, but also accept the task of a leftover."""
         as_member = {f"{PREFIX}member": labels.get(PREFIX + LEFTOVER, ""), **labels}
         return cls.of(as_member, cluster_name, framework_id)
 
     @property
     def reads_only(self) -> bool:
+        """Return whether the task only keeps a former member's data, and never starts etcd."""
         return LEFTOVER in self.texts
 
     @property
@@ -122,8 +129,10 @@ class Labels:
         return self.member().advertised_url
 
     def member(self) -> Member:
-        """The member, as far as labels describe it.  Raises KeyError or ValueError if they do
-        not."""
+        """Return the member that the labels describe.
+
+        Raises KeyError or ValueError if a label is missing or invalid.
+        """
         texts = self.texts
         if self.number < 1 or self.epoch < 0:
             raise ValueError("invalid member number or epoch")

@@ -1,4 +1,4 @@
-"""Tasks of members: how one is made from the member and its place."""
+"""This module builds new members and their Mesos tasks from a placement."""
 
 from __future__ import annotations
 
@@ -41,17 +41,10 @@ from etcdmesos.mesos.tasks import DiscoveryPort, Task, Uri
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, MemberSpec
 from etcdmesos.protocol.orders import TOOL_VARIABLE
 
-# Sends orders to members' executors.
-
-
-# The labels of a member's task.  The master keeps them, and a lost record can be rebuilt from
-# them.  They are public, so they contain no secrets.
-
-
 TASK_NAME = Purpose.SERVER.value
 LEFTOVER_NAME = "etcd-leftover"
-SECURE_CLIENTS = "etcd-client-ssl"
-"""The name that `etcdctl --discovery-srv` looks up in DNS."""
+TLS_DISCOVERY_NAME = "etcd-client-ssl"
+"""`etcdctl --discovery-srv` looks up this name in DNS."""
 EXECUTOR_FILE = "etcd-mesos-executor"
 ETCD_FILE = "etcd"
 ENTER_SANDBOX = 'cd "$MESOS_SANDBOX" 2>/dev/null'
@@ -64,18 +57,20 @@ def new_member(
     number: int,
     generation: int,
     settings: Settings,
-    at: float = 0.0,
+    launched_at: float = 0.0,
     launched_with: Mapping[str, str] | None = None,
 ) -> Member:
-    """The member `etcd-<number>` of a new cluster, launched at `place` at that time (Unix).  The
-    number must never have been used."""
+    """Return the voter `etcd-<number>` of a new cluster, with its first task at `place`.
+
+    The number must never have been used.  `launched_at` is a Unix time.
+    """
     launched = advance(new_learner(place, number, generation, settings), "launched")
     voter = evolve(launched, role=Role.VOTER, initial_state="new")
-    return with_task(voter, place, at, launched_with)
+    return with_task(voter, place, launched_at, launched_with)
 
 
 def new_learner(place: Place, number: int, generation: int, settings: Settings) -> Member:
-    """The member `etcd-<number>`, to be added to an existing cluster; it has no task yet."""
+    """Return the learner `etcd-<number>` for an existing cluster.  It has no task yet."""
     return Member(
         name=f"etcd-{number}",
         generation=generation,
@@ -99,47 +94,57 @@ def new_learner(place: Place, number: int, generation: int, settings: Settings) 
 
 
 def with_task(
-    member: Member, place: Place, at: float = 0.0, launched_with: Mapping[str, str] | None = None
+    member: Member,
+    place: Place,
+    launched_at: float = 0.0,
+    launched_with: Mapping[str, str] | None = None,
 ) -> Member:
-    """`member` with its next task, launched `at` that time (Unix) with `launched_with`; tasks that
-    have ended are dropped.
+    """Return `member` with a new task at `place`, and without its tasks that have exited.
 
-    Every task has its own executor: agents only enforce the end of executors, and that must end
-    just this member.
+    `launched_at` is a Unix time, and `launched_with` is the launch config to save.  Every task has
+    its own executor, because an agent can only force a whole executor to exit, and that must stop
+    no other member.
     """
     number = number_of(member.tasks[-1].id) + 1 if member.tasks else 1
     task_id = f"{member.name}-{number}"
-    renamed = {MACHINE: place.hostname} if place.hostname != member.hostname else {}
+    new_hostname = {MACHINE: place.hostname} if place.hostname != member.hostname else {}
     task = RecordedTask(
         id=task_id,
         purpose=Purpose.SERVER,
         agent_id=place.agent_id,
         executor_id=task_id,
-        launched_at=at,
-        given={**(launched_with or {}), **_role_of(place), **renamed},
+        launched_at=launched_at,
+        given={**(launched_with or {}), **_volume_role_entry(place), **new_hostname},
         new_address=place.address if member.tasks and place.address != member.host else "",
     )
     return evolve(member, tasks=(*(old for old in member.tasks if not old.ended), task))
 
 
-def _role_of(place: Place) -> dict[str, str]:
-    """For which role the volume there is reserved, or will be."""
+def _volume_role_entry(place: Place) -> dict[str, str]:
+    """Return the launch config entry with the role for which the volume is or will be reserved."""
     if place.volume is None:
         return {}
     tags = place.volume.tags
-    held = tags.get("role", "*")
-    return {ROLE: tags.get("allocation_info", {}).get("role", "") if held == "*" else held}
+    reserved_role = tags.get("role", "*")
+    return {
+        ROLE: tags.get("allocation_info", {}).get("role", "")
+        if reserved_role == "*"
+        else reserved_role
+    }
 
 
 def initial_cluster(members: Iterable[Member], listing: MemberList | None = None) -> str:
-    """etcd's `--initial-cluster` for `members`.  The addresses are those of `listing`, if there is
-    one: operators may have changed them, and a member with other ones can't join."""
-    told = []
+    """Return etcd's `--initial-cluster` for `members`.
+
+    Peer URLs in `listing` take precedence.  An operator may have changed them, and a new member
+    cannot join if its URLs differ from etcd's.
+    """
+    peers = []
     for member in members:
         entry = listing.entry(member.id) if listing is not None and member.id else None
         urls = entry.peer_urls if entry is not None else (member.peer_url,)
-        told += [f"{member.name}={url}" for url in urls]
-    return ",".join(told)
+        peers += [f"{member.name}={url}" for url in urls]
+    return ",".join(peers)
 
 
 def server_task(
@@ -151,10 +156,10 @@ def server_task(
     listing: MemberList | None = None,
     own_data: bool = False,
 ) -> Task:
-    """The task that runs `member`, which joins those of `listing`; with `own_data`, on the data
-    that an earlier task left.
+    """Build the Mesos task that runs `member`.
 
-    Its labels are enough to rebuild the member from the master's state alone.
+    A learner joins the members in `listing`.  With `own_data`, etcd starts on the data that an
+    earlier task left.  The task's labels are enough to rebuild the member from the master's state.
     """
     task, secure = member.tasks[-1], member.scheme == "https"
     # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
@@ -173,7 +178,7 @@ def server_task(
         peer_port=member.peer_port,
         client_port=member.client_port,
         quota_bytes=settings.quota_bytes,
-        options=(*etcd_options(record, settings), *_metrics(member)),
+        options=(*etcd_options(record, settings), *_metrics_options(member)),
         grace_seconds=settings.grace,
         restores=only_holds_data if own_data else record.restore is not None,
         data_from=(member.sandbox or ".") if own_data else "",
@@ -182,34 +187,34 @@ def server_task(
         certified=member.certified,
         any_peer=_has_external_tls_peer(record),
     )
-    room = _room(member, place, record, settings)
-    volume = f" -volume={CONTAINER_PATH}" if member.volume else ""
-    tls = " -tls" if secure or member.certified else ""
+    resources = _task_resources(member, place, record, settings)
+    volume_flag = f" -volume={CONTAINER_PATH}" if member.volume else ""
+    tls_flag = " -tls" if secure or member.certified else ""
     return Task(
         id=task.id,
         name=TASK_NAME,
         agent_id=task.agent_id,
         executor_id=task.executor_id,
-        # By sh, which prints the reason if the executor can't be run.
-        command=f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume}{tls}",
+        # The executor is started by sh, which prints the reason if it cannot be run.
+        command=f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume_flag}{tls_flag}",
         user=settings.task_user,
         container=_container(member, spec, record, settings),
-        uris=_programs(settings.artifacts),
+        uris=_program_uris(settings.artifacts),
         environment=(
             SERVE_WHEN_DRAINED,
-            *_tool(settings.artifacts),
+            *_restore_tool_environment(settings.artifacts),
             *(settings.backups.environment if settings.backups else ()),
         ),
-        resources=room.task,
-        executor_resources=room.executor,
-        reserve=room.reserve,
-        create=room.create,
+        resources=resources.task,
+        executor_resources=resources.executor,
+        reserve=resources.reserve,
+        create=resources.create,
         labels=labels_of(member, record),
-        # Mesos-DNS makes `_etcd-server._tcp` of every tcp port of this name.  Only peers may be in
-        # it, or `etcd --discovery-srv` forms a cluster of twice the size; so the client port gets
-        # a protocol of its own, as in the original: `_etcd-server._client`.  With TLS no etcd of
-        # somebody else could join, and the one name is better that of what clients look for.
-        discovery_name=SECURE_CLIENTS if secure else TASK_NAME,
+        # Mesos-DNS publishes every tcp port of this name as `_etcd-server._tcp`.  That record must
+        # list only peer ports, or `etcd --discovery-srv` forms a cluster of twice the size.  So the
+        # client port gets its own protocol, as in the original etcd-mesos: `_etcd-server._client`.
+        # With TLS no external etcd could join, so the task's only name is the one for clients.
+        discovery_name=TLS_DISCOVERY_NAME if secure else TASK_NAME,
         ports=(
             DiscoveryPort(
                 number=member.peer_port, name="peer", protocol="peer" if secure else "tcp"
@@ -217,7 +222,7 @@ def server_task(
             DiscoveryPort(
                 number=member.client_port, name="client", protocol="tcp" if secure else "client"
             ),
-            *_discovered_metrics(member),
+            *_metrics_discovery_ports(member),
         ),
         data=spec.to_json(),
         grace_seconds=settings.grace,
@@ -227,8 +232,10 @@ def server_task(
 def _container(
     member: Member, spec: MemberSpec, record: Record, settings: Settings
 ) -> Container | None:
-    """The container for `-container-image`, with access to the member's data.  Mesos mounts a
-    persistent volume by itself."""
+    """Return the container for -container-image, or None without that flag.
+
+    It mounts the old sandbox that has the member's data.  Mesos itself mounts a persistent volume.
+    """
     if not settings.container_image:
         return None
     mounts = mounts_to_reach(spec.data_from, member.tasks[-1].agent_id, record.framework_id)
@@ -236,14 +243,18 @@ def _container(
 
 
 def leftover_task(member: Member, place: Place, record: Record, settings: Settings) -> Task:
-    """The task that takes the data of a former member over, and never starts etcd on it.  Neither
-    its name nor its labels are those of a member, so clients ignore it."""
+    """Build a task that takes over a former member's data, and never starts etcd on it.
+
+    Neither its name nor its labels are those of a member, so clients ignore it.
+    """
     member = evolve(member, generation=record.generation, metrics_port=0)
     if settings.tls is None:
         member = evolve(member, scheme="http", certified=False)
     task = server_task(member, place, record, settings, own_data=True)
-    alone = f"{member.name}={member.peer_url}"
-    spec = evolve(MemberSpec.from_json(task.data), restores=True, initial_cluster=alone)
+    single_member_cluster = f"{member.name}={member.peer_url}"
+    spec = evolve(
+        MemberSpec.from_json(task.data), restores=True, initial_cluster=single_member_cluster
+    )
     return evolve(
         task,
         name=LEFTOVER_NAME,
@@ -257,8 +268,8 @@ def leftover_task(member: Member, place: Place, record: Record, settings: Settin
 
 
 @frozen(kw_only=True)
-class _Room:
-    """The resources of a task, and which of them to reserve and create first."""
+class _TaskResources:
+    """These are the resources of a task, and those that must be reserved or created first."""
 
     task: tuple[Resource, ...]
     executor: tuple[Resource, ...]
@@ -266,21 +277,29 @@ class _Room:
     create: tuple[Resource, ...] = ()
 
 
-def _room(member: Member, place: Place, record: Record, settings: Settings) -> _Room:
-    """The resources of a task.  With a volume, cpus, memory and ports are reserved, too: a disk
-    alone is no use, and the other members know the ports."""
-    volume, volumes = place.volume, settings.volumes
+def _task_resources(
+    member: Member, place: Place, record: Record, settings: Settings
+) -> _TaskResources:
+    """Return the resources of the member's task, and what to reserve and create for a new volume.
+
+    CPUs, memory and ports are reserved along with the volume.  The member could not restart with a
+    disk alone, and the other members know it by its ports.
+    """
+    volume, volume_settings = place.volume, settings.volumes
     if volume is None:
-        return _Room(task=place.resources, executor=place.executor_resources)
-    if volume_id(volume) or volumes is None:
+        return _TaskResources(task=place.resources, executor=place.executor_resources)
+    if volume_id(volume) or volume_settings is None:
         volume = mounted(volume)
-        return _Room(task=(*place.resources, volume), executor=place.executor_resources)
+        return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
     claim = record.claim_of(member.name)
-    by = (claim, volumes.role, volumes.principal)
-    task, executor = reserved(place.resources, *by), reserved(place.executor_resources, *by)
-    (disk,) = reserved([volume], *by)
-    volume = as_volume(disk, claim, volumes.principal)
-    return _Room(
+    reservation = (claim, volume_settings.role, volume_settings.principal)
+    task, executor = (
+        reserved(place.resources, *reservation),
+        reserved(place.executor_resources, *reservation),
+    )
+    (disk,) = reserved([volume], *reservation)
+    volume = as_volume(disk, claim, volume_settings.principal)
+    return _TaskResources(
         task=(*task, volume),
         executor=executor,
         reserve=tuple(
@@ -296,24 +315,25 @@ def _room(member: Member, place: Place, record: Record, settings: Settings) -> _
     )
 
 
-def _metrics(member: Member) -> tuple[str, ...]:
-    """etcd's option for the port that has the member's metrics, if there is one."""
+def _metrics_options(member: Member) -> tuple[str, ...]:
+    """Return etcd's option for the member's separate metrics port, if it has one."""
     return (f"--listen-metrics-urls={member.metrics_url}",) if member.metrics_port else ()
 
 
-def _discovered_metrics(member: Member) -> tuple[DiscoveryPort, ...]:
+def _metrics_discovery_ports(member: Member) -> tuple[DiscoveryPort, ...]:
+    """Return the member's metrics port for service discovery, if it has one."""
     if not member.metrics_port:
         return ()
     return (DiscoveryPort(number=member.metrics_port, name="metrics", protocol="metrics"),)
 
 
-def _programs(artifacts: Artifacts) -> tuple[Uri, ...]:
-    """The programs that the agent fetches before the start."""
+def _program_uris(artifacts: Artifacts) -> tuple[Uri, ...]:
+    """Return the URIs of the executor and etcd, which the agent fetches before the task starts."""
     files = {EXECUTOR_FILE: artifacts.executor_uri, ETCD_FILE: artifacts.etcd_uri}
     return tuple(Uri(value=uri, output_file=name, executable=True) for name, uri in files.items())
 
 
-def _tool(artifacts: Artifacts) -> tuple[tuple[str, str], ...]:
-    """The tool that restores snapshots: executors fetch it after the start."""
+def _restore_tool_environment(artifacts: Artifacts) -> tuple[tuple[str, str], ...]:
+    """Return the environment variable that tells the executor where to fetch the restore tool."""
     restorer = artifacts.restorer
     return () if restorer is None else ((TOOL_VARIABLE, str(restorer.tool)),)

@@ -1,4 +1,4 @@
-"""TODO."""
+"""This module wraps commands for a member's executor in Mesos framework messages."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol import orders
 
 
-def message(member: Member, order: orders.Order) -> SendMessage:
-    """The command that sends `order` to the executor of the member's last task."""
+def message(member: Member, command: orders.Order) -> SendMessage:
+    """Return the message that sends `command` to the executor of the member's latest task."""
     task = member.tasks[-1]
     return SendMessage(
-        executor_id=task.executor_id, agent_id=task.agent_id, data=orders.encode(order)
+        executor_id=task.executor_id, agent_id=task.agent_id, data=orders.encode(command)
     )

@@ -1,4 +1,7 @@
-"""The plan for killing tasks that nothing needs any more.  The gate decides about each."""
+"""This planner kills tasks that are no longer needed.  The gate must allow each kill.
+
+A stray is a running task that belongs to no member and no leftover in the record.
+"""
 
 from __future__ import annotations
 
@@ -14,39 +17,49 @@ from etcdmesos.cluster.state.record import Member, Step
 
 
 def plan_kills(context: Context) -> Context:
-    """Kill strays, and the tasks of abandoned attempts and of members whose etcd keeps failing;
-    repeat that until they have ended."""
+    """Kill the tasks that are no longer needed, and repeat each kill until the task has exited.
+
+    These are strays, and the tasks of members that are being removed, whose etcd keeps failing, or
+    that were launched only to read their data.
+    """
     model = context.model
     if not model.mesos.subscribed:
-        return context  # the framework is over, and its tasks with it
-    begun = (StopTask(i, kill.agent_id, kill.executor_id) for i, kill in model.kills.items())
-    failed = (
+        return context  # the framework was removed, and its tasks with it
+    kills_in_progress = (
+        StopTask(i, kill.agent_id, kill.executor_id) for i, kill in model.kills.items()
+    )
+    members_to_stop = (
         m
         for m in model.record.members
         if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY in m.given
     )
-    proposed = (*_of_members(model, failed), *map(StopTask.of, model.strays().values()), *begun)
+    proposed = (
+        *_stop_acts(model, members_to_stop),
+        *map(StopTask.of, model.strays().values()),
+        *kills_in_progress,
+    )
     for _, act in sorted({act.task_id: act for act in proposed}.items()):
         context = gate.stop_task(context, act)
     return context
 
 
 def stop_tasks(context: Context, members: Iterable[Member], *, force: bool = False) -> Context:
-    """Kill the tasks of `members`."""
-    for act in _of_members(context.model, members, force=force):
+    """Kill the tasks of `members`, as far as the gate allows."""
+    for act in _stop_acts(context.model, members, force=force):
         context = gate.stop_task(context, act)
     return context
 
 
-def _of_members(
+def _stop_acts(
     model: Model, members: Iterable[Member], *, force: bool = False
 ) -> Iterator[StopTask]:
+    """Return a `StopTask` for each task of `members` that is not known to be dead."""
     tasks = (task for member in members for task in member.tasks)
     return (StopTask.of(task, force=force) for task in tasks if not model.known_dead(task.id))
 
 
 def strays_kept(model: Model, now: float) -> Iterator[Reason]:
-    """Why strays are not killed."""
+    """Yield the gate's blocker for each stray task that may not be killed."""
     for status in model.strays().values():
         if (reason := gate.blocker(model, StopTask.of(status), now)) is not None:
             yield reason
