@@ -55,13 +55,11 @@ def plan_bootstrap(context: Context) -> Context:
         return _collect_offers(context)
     if any(m.step is Step.REMOVING for m in members):
         return _finish_abandoning(context)
-    reason, settings = hopeless(context.model, context.now), context.model.settings
+    reason = hopeless(context.model, context.now)
+    settings = context.model.settings
     deadline = context.model.attempt_since + settings.bootstrap_limit
-    if (
-        reason
-        and reason.code is Code.START_TIMEOUT
-        and context.now > deadline + SUSPENDED_AFTER_SECONDS
-    ):
+    timer_is_late = context.now > deadline + SUSPENDED_AFTER_SECONDS
+    if reason and reason.code is Code.START_TIMEOUT and timer_is_late:
         # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
         # Move the deadline to `watch_gap` seconds from now.
         extended_since = context.now + settings.watch_gap - settings.bootstrap_limit
@@ -102,7 +100,8 @@ def gathering(model: Model, now: float) -> bool:
 
 def _collect_offers(context: Context) -> Context:
     """Hold offers until all members fit, and then launch them.  Back off after `gang_limit`."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     if not gate.allows(model, BootstrapEmpty(), now):
         return context.update_bootstrap(holding_since=None)
     if now < model.bootstrap.retry_at:
@@ -134,7 +133,8 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
     declining is not enough: the agents would be offered one by one, and be split among the clusters
     again.
     """
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = context.model.settings
     shortfalls = model.bootstrap.shortfalls + 1
     max_delay = doubling(
         settings.gather_again, max(settings.gather_again, settings.refuse), shortfalls
@@ -165,7 +165,8 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
     remaining_quota = model.mesos.state.quota_left if model.mesos.state is not None else {}
     for name, amount in amounts.items():
         if amount and name in remaining_quota and round(remaining_quota[name] * 1000) == amount:
-            role, size = model.settings.role, model.record.target_size
+            role = model.settings.role
+            size = model.record.target_size
             yield Reason(
                 Code.QUOTA_ENDS, role=role, amount=f"{name} {remaining_quota[name]:g}", size=size
             )
@@ -189,8 +190,10 @@ def launch_gang(
     to change in the same save.
     """
     model = context.model
-    record, settings = model.record, model.settings
-    unix_time, launch_config = model.unix_time(context.now), current_launch_config(record, settings)
+    record = model.record
+    settings = model.settings
+    unix_time = model.unix_time(context.now)
+    launch_config = current_launch_config(record, settings)
     members = tuple(
         new_member(place, number, member_generation, settings, unix_time, launch_config)
         for number, place in enumerate(places, record.next_member)
@@ -306,7 +309,8 @@ def _treat_as_served(context: Context) -> Context:
 
     Its members are then restarted with the data that they left, and no empty cluster replaces them.
     """
-    model, framework_id = context.model, context.model.record.framework_id
+    model = context.model
+    framework_id = context.model.record.framework_id
     members = tuple(
         evolve(advance(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(framework_id))
         if _may_have_served_unobserved(model, m)

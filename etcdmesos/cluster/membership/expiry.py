@@ -19,7 +19,8 @@ from etcdmesos.etcd.errors import distrusts
 
 def restart_expired(context: Context) -> Context:
     """Save the restart of the next expired voter, and kill its task.  `relaunch.py` restarts it."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     for member in model.record.members:
         if member.renewal == BY_EXPIRY and answers(model, member) and not model.ending(member):
             # An earlier scheduler saved the restart, and this one could renew the certificate.

@@ -33,7 +33,8 @@ def plan_log_checks(context: Context) -> Context:
     blocker = version_blocker(configured)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
         return context
-    versions, check_at = running_versions(model), {}
+    versions = running_versions(model)
+    check_at = {}
     for member in reachable_members(model):
         if raft_log_blocker(configured, member, versions.get(member.name)) is None:
             continue

@@ -39,7 +39,8 @@ available.
 
 def take_maintenance(context: Context) -> Context:
     """Store the maintenance schedule that was read, and follow a change of the machine's clock."""
-    event, view = event_of(context, MaintenanceRead), context.model.maintenance
+    event = event_of(context, MaintenanceRead)
+    view = context.model.maintenance
     view = evolve(view, schedule=event.machines, schedule_at=context.now)
     return _follow_clock_jump(context.update(maintenance=view), event.wall_clock)
 
@@ -56,7 +57,8 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     flags = model.flags and evolve(model.flags, wall_clock=wall_clock)
     context = context.update(settings=evolve(model.settings, wall_clock=wall_clock), flags=flags)
     # Shift the deadlines of former members' volumes, so that each is kept as long as was intended.
-    shift, volumes = wall_clock - model.settings.wall_clock, model.record.volumes_left
+    shift = wall_clock - model.settings.wall_clock
+    volumes = model.record.volumes_left
     shifted = tuple(
         evolve(volume, until=volume.until + shift) if volume.until else volume for volume in volumes
     )
@@ -85,7 +87,8 @@ def plan_maintenance(context: Context) -> Context:
     Also accept the inverse offers of agents that no longer have a member.
     """
     context = _read_schedule(context)
-    model, view = context.model, context.model.maintenance
+    model = context.model
+    view = context.model.maintenance
     unix_time = model.unix_time(context.now)
     schedule_is_reliable = view.schedule_at >= view.doubtful_since + INVERSE_OFFER_DELAY_SECONDS
     for member in model.record.members:

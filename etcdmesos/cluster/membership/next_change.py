@@ -91,7 +91,8 @@ def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
 
 def blocked(model: Model, now: float) -> Reason | None:
     """Return why a needed membership change has not started, or None if none is waiting."""
-    state, listing = assess(model, now), model.membership.listing
+    state = assess(model, now)
+    listing = model.membership.listing
     if model.record.change is not None or not state.serving:
         return None
     if listing is not None and (listing.refusal or listing.cluster_id != model.record.cluster_id):

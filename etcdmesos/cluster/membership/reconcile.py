@@ -50,7 +50,8 @@ def plan_membership(context: Context) -> Context:
     state = assess(context.model, context.now)
     context = _track_cut_off_voters(_track_learner_start(context), state)
     planned = _next_step(context, state)
-    old_change, new_change = context.model.record.change, planned.model.record.change
+    old_change = context.model.record.change
+    new_change = planned.model.record.change
     member_removed = len(planned.model.record.members) < len(context.model.record.members)
     if old_change == new_change and not member_removed:
         return planned
@@ -61,7 +62,8 @@ def plan_membership(context: Context) -> Context:
 
 def _track_learner_start(context: Context) -> Context:
     """Start the join timeout of a learner that an earlier scheduler launched."""
-    joining, since = learner(context.model.record), context.model.joining_since
+    joining = learner(context.model.record)
+    since = context.model.joining_since
     if joining is None or joining.step is Step.ADDING or joining.name in since:
         return context
     return context.update(joining_since={joining.name: context.now})
@@ -74,7 +76,9 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     must not be replaced.  During an election, the timers keep running for the voters that were
     already cut off and still do not answer.
     """
-    model, now, previous = context.model, context.now, context.model.apart_since
+    model = context.model
+    now = context.now
+    previous = context.model.apart_since
     if not state.serving and electing(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
         answering = previous.keys() - silent
@@ -89,9 +93,9 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
 
 
 def _next_step(context: Context, state: Assessment) -> Context:
-    """Take the next step: read etcd's member list, continue the saved change, or start a new
-    one."""
-    model, view = context.model, context.model.membership
+    """Read etcd's member list if it is stale, or else continue or start one change."""
+    model = context.model
+    view = context.model.membership
     if (
         model.under_way(OfMembership)
         or not (state.serving or _list_may_be_shorter(model, state, context.now))
@@ -110,6 +114,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
         return context  # the list is another cluster's, which the status reports
     change = model.record.change
     if not state.serving:
+        # The list may be shorter than the record, which would explain the missing quorum.
         return _forget_unlisted_members(context, change, listing, state)
     if listing.refusal:
         return context  # etcd denied access and would refuse any change, which the status reports
@@ -121,6 +126,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
         and upcoming.member is not None
         and (upcoming.planned or upcoming.member.corrupt)
     ):
+        # The member may be the leader, so move the leadership away before it is removed.
         transferring = hand_over_first(context, upcoming.member, state)
         if transferring is not None:
             return transferring
@@ -132,6 +138,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
         if must_wait:
             return context
     if isinstance(upcoming, Place | Invitation):
+        # A new member copies the leader's data, so first check that the members' data is equal.
         context, must_wait = compare_before_adding(context)
         if must_wait:
             return context
@@ -144,6 +151,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
             return _add_external_learner(context, upcoming, state)
         case Blocked(until=float(until)):
             return context.wake_by(until)
+        # A planned restart begins only when no membership change is needed.
         case None if (member := next_to_end(model, state, context.now)) is not None:
             return hand_over_first(context, member, state) or end_task(context, member)
         case _:
@@ -236,7 +244,8 @@ def _start_repair(context: Context, repair: Repair) -> Context:
 
 def _add_learner(context: Context, place: Place, state: Assessment) -> Context:
     """Start adding a new learner that will run at `place`."""
-    model, record = context.model, context.model.record
+    model = context.model
+    record = context.model.record
     member = new_learner(place, record.next_member, record.generation, model.settings)
     member = with_launch_tls(member, record, model.settings)
     context = context.update_record(next_member=record.next_member + 1)
@@ -251,7 +260,8 @@ def _add_external_learner(context: Context, invitation: Invitation, state: Asses
 
 def _start_addition(context: Context, member: Member, state: Assessment) -> Context:
     """Save `member` and its addition in the record, and ask etcd to add it."""
-    model, record = context.model, context.model.record
+    model = context.model
+    record = context.model.record
     change = Change(kind=ChangeKind.ADD, member=member.name, generation=record.generation)
     context = context.update_record(members=(*record.members, member), change=change).update(
         membership=evolve(model.membership, failures=0, failure="", unsettled_since=None)

@@ -20,9 +20,10 @@ TIMEOUT_SECONDS = 10.0
 
 def check_record(context: Context) -> Context:
     """Read the master's state and the list of backups, once per subscription."""
-    model, mesos = context.model, context.model.mesos
-    confirmed = model.progress.made_at is not None or not quorum_missing(model, context.now)
-    if mesos.record_check_until is None and not confirmed:
+    model = context.model
+    mesos = context.model.mesos
+    quorum_seen = model.progress.made_at is not None or not quorum_missing(model, context.now)
+    if mesos.record_check_until is None and not quorum_seen:
         mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)
         context = plan_look(context.update(mesos=mesos))
         if mesos.state is None:

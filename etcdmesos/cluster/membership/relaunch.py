@@ -116,7 +116,8 @@ def _clear_finished_recovery(context: Context) -> Context:
 
     A member is stable if it serves, and its last restart was at least `retry_most` seconds ago.
     """
-    model, record = context.model, context.model.record
+    model = context.model
+    record = context.model.record
     if not (model.restarts or record.restore):
         return context
     state = assess(model, context.now)
@@ -143,7 +144,8 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     if written_off(context.model, restart.member) and not restart.member.data_gone:
         context = note_turned_up(context)  # it was declared dead, and its machine is back
     context = _displace_pending_learner(context, restart.place)
-    model, place = context.model, restart.place
+    model = context.model
+    place = restart.place
     settings = _restart_settings(model, restart)
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
@@ -196,7 +198,8 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
     previous etcd, it also keeps its options: their names differ between versions, and etcd exits at
     once on an unknown option.
     """
-    amounts, previous_config = restart.amounts, launched_with(model, restart.member)
+    amounts = restart.amounts
+    previous_config = launched_with(model, restart.member)
     tries = model.restarts.get(restart.member.name, RestartView()).tries
     settings = evolve(
         amounts,

@@ -81,7 +81,8 @@ def _save_removed_external_member(context: Context, member: Member) -> Context:
 
 def _back_off_after_failure(context: Context, member: Member) -> Context:
     """Back off from the agent on which `member` failed, and count the failure if it was new."""
-    model, failure = context.model, _failure_kind(member)
+    model = context.model
+    failure = _failure_kind(member)
     ports = frozenset[int]() if failure is Failure.ADDITION else member.ports
     agent_failures = back_off_from(
         model.agent_failures, {member.agent_id: ports}, failure, model.settings, context.now
@@ -91,7 +92,8 @@ def _back_off_after_failure(context: Context, member: Member) -> Context:
 
 def _count_failed_attempt(context: Context, member: Member) -> Context:
     """Count a failed attempt to add a member, if `member` is a learner or has joined recently."""
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = context.model.settings
     since = model.joining_since.get(member.name)
     if since is None or not member.tasks:
         return context

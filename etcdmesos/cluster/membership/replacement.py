@@ -179,7 +179,8 @@ def _has_started(model: Model, member: Member, listing: MemberList) -> bool:
     """Return whether the learner `member` has started: etcd lists its name, or it has answered."""
     if member.step is not Step.JOINING:
         return False
-    entry, health = entry_of(member, listing), model.view(member.name).latest
+    entry = entry_of(member, listing)
+    health = model.view(member.name).latest
     answered = health is not None and health.member_id == member.id
     return answered or (entry is not None and entry.name != "")
 

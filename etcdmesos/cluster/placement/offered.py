@@ -21,10 +21,8 @@ MAINTENANCE = "maintenance"
 
 def usable(model: Model, now: float) -> list[Offer]:
     """Return the held offers of the agents on which a new member may be launched now."""
-    occupied_agents, unix_time = (
-        model.agents_of_the_past() | _agents_of_leaving_members(model),
-        model.unix_time(now),
-    )
+    occupied_agents = model.agents_of_the_past() | _agents_of_leaving_members(model)
+    unix_time = model.unix_time(now)
     return [
         without_members_ports(model, held.offer)
         for held in model.offers.values()
@@ -72,7 +70,8 @@ def excluded(model: Model, count: int, now: float) -> dict[str, str]:
 
     This covers agents whose offers are held, were declined recently, or are never made.
     """
-    settings, members = model.settings, _staying_members(model)
+    settings = model.settings
+    members = _staying_members(model)
     by_constraint = places.excluded(usable(model, now), count, settings, members)
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
     never_offered = (

@@ -92,7 +92,8 @@ def own_place(
     `offers` must be those of the member's machine, whose agent may have a new ID by now.  `claim`
     is the label of the resources that are reserved for the member.
     """
-    ports, plain_metrics = (member.peer_port, member.client_port), settings.plain_metrics
+    ports = (member.peer_port, member.client_port)
+    plain_metrics = settings.plain_metrics
     for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
         wanted_memory = settings.memory

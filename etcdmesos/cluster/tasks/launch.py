@@ -161,7 +161,8 @@ def server_task(
     A learner joins the members in `listing`.  With `own_data`, etcd starts on the data that an
     earlier task left.  The task's labels are enough to rebuild the member from the master's state.
     """
-    task, secure = member.tasks[-1], member.scheme == "https"
+    task = member.tasks[-1]
+    secure = member.scheme == "https"
     # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
     seed = seed_of(record)
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
@@ -196,7 +197,10 @@ def server_task(
         agent_id=task.agent_id,
         executor_id=task.executor_id,
         # The executor is started by sh, which prints the reason if it cannot be run.
-        command=f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume_flag}{tls_flag}",
+        command=(
+            f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}"
+            f"{volume_flag}{tls_flag}"
+        ),
         user=settings.task_user,
         container=_container(member, spec, record, settings),
         uris=_program_uris(settings.artifacts),
@@ -285,7 +289,8 @@ def _task_resources(
     CPUs, memory and ports are reserved along with the volume.  The member could not restart with a
     disk alone, and the other members know it by its ports.
     """
-    volume, volume_settings = place.volume, settings.volumes
+    volume = place.volume
+    volume_settings = settings.volumes
     if volume is None:
         return _TaskResources(task=place.resources, executor=place.executor_resources)
     if volume_id(volume) or volume_settings is None:
@@ -293,10 +298,8 @@ def _task_resources(
         return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
     claim = record.claim_of(member.name)
     reservation = (claim, volume_settings.role, volume_settings.principal)
-    task, executor = (
-        reserved(place.resources, *reservation),
-        reserved(place.executor_resources, *reservation),
-    )
+    task = reserved(place.resources, *reservation)
+    executor = reserved(place.executor_resources, *reservation)
     (disk,) = reserved([volume], *reservation)
     volume = as_volume(disk, claim, volume_settings.principal)
     return _TaskResources(
