@@ -1,5 +1,6 @@
-"""Closes a cluster for a move to another data centre, and reopens it.
+"""This planner closes a cluster for a move to another data centre, and reopens it.
 
-`requests.py` handles the operator's commands, and `stages.py` runs them by
-`statecharts/closure.yaml`.  `queries/closing_alarm.py` explains how writes are stopped.
+`requests/close.py` handles the operator's requests.  `stages.py` does the work of each state of
+`statecharts/closure.yaml`, and `decisions.py` has that chart's events and actions.
+`queries/closing_alarm.py` explains how writes are stopped.
 """

@@ -1,4 +1,4 @@
-"""Decisions about closing: the events of `statecharts/closure.yaml`, and what each changes."""
+"""These are the events and actions of `statecharts/closure.yaml`."""
 
 from __future__ import annotations
 
@@ -12,75 +12,78 @@ from etcdmesos.statemachine.context import event_of
 
 @frozen(kw_only=True)
 class CloseOrdered(Decision):
-    """The operator wants the cluster closed."""
+    """The scheduler has accepted the operator's request to close the cluster."""
 
 
 @frozen(kw_only=True)
 class AlarmFound(Decision):
-    """A quorum reports the closing alarm, and the record does not know of it."""
+    """A quorum reports the closing alarm, but the record does not show the cluster as closed."""
 
 
 @frozen(kw_only=True)
 class StopRefused(Decision):
-    """etcd does not let the scheduler raise the alarm."""
+    """etcd has denied the scheduler's request to raise the closing alarm."""
 
 
 @frozen(kw_only=True)
-class RevisionProven(Decision):
-    """A member that has applied the alarm has this revision."""
+class FinalRevisionRead(Decision):
+    """A member has applied the closing alarm, and reports `revision` as its last revision."""
 
     revision: int
 
 
 @frozen(kw_only=True)
 class MarkStored(Decision):
-    """The target has every revision, the present users, and the mark."""
+    """The backup target has every revision, the current users, and the closing mark."""
 
 
 @frozen(kw_only=True)
-class MarkWithdrawn(Decision):
-    """The target lacks something that the cluster has."""
+class MarkOutdated(Decision):
+    """The closed cluster has changes that the backup target lacks."""
 
 
 @frozen(kw_only=True)
 class ReopenOrdered(Decision):
-    """The operator wants writes again."""
+    """The scheduler has accepted the operator's request to reopen the cluster."""
 
 
 @frozen(kw_only=True)
 class ReopenForced(Decision):
-    """The operator wants writes again, even if the mark stays at the target."""
+    """The operator reopens the cluster, even if the closing mark stays at the backup target."""
 
 
 @frozen(kw_only=True)
 class MarkRemoved(Decision):
-    """The newest segment at the target has no mark."""
+    """The newest segment at the backup target has no closing mark."""
 
 
 @frozen(kw_only=True)
 class AlarmDisarmed(Decision):
-    """No member that serves reports the alarm."""
+    """No serving member reports the closing alarm."""
 
 
 def record_closure(context: Context) -> Context:
-    """Begin to close, and forget how an earlier attempt went."""
+    """Save that the cluster is being closed, and forget the failures of an earlier attempt."""
     closure = Closure(stage=ClosureStage.STOPPING, began=context.model.unix_time(context.now))
     return context.update_record(closure=closure).update(closing=ClosingView())
 
 
 def record_revision(context: Context) -> Context:
-    """Save the cluster's last revision."""
-    closure, revision = context.model.record.closure, event_of(context, RevisionProven).revision
+    """Save the last revision of the cluster that is being closed."""
+    closure, revision = context.model.record.closure, event_of(context, FinalRevisionRead).revision
     assert closure is not None
     return context.update_record(closure=evolve(closure, revision=revision))
 
 
-def resume_repairs(context: Context) -> Context:
-    """Members that failed while the cluster was closed get their time from now on."""
+def reset_absence_timers(context: Context) -> Context:
+    """Give members that failed while the cluster was closed their full timeout from now on."""
     return context.update(apart_since={})
 
 
 CLOSURE: Machine[Context] = Machine(
     "closure",
-    actions={one.__name__: one for one in (record_closure, record_revision, resume_repairs)},
+    actions={
+        action.__name__: action
+        for action in (record_closure, record_revision, reset_absence_timers)
+    },
 )

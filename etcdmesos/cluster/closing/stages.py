@@ -1,4 +1,9 @@
-"""What is done in each stage of closing and reopening."""
+"""This planner does the work of each stage of closing and reopening a cluster.
+
+The closing mark in the change log promises that the backup target has every write.  So closing
+first stops writes with the closing alarm, and then stores the mark.  Reopening first removes the
+mark, and then disarms the alarm.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +12,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.change_log.controller import marked, unmarked, why_backup
-from etcdmesos.cluster.closing import decisions as d
+from etcdmesos.cluster.closing import decisions
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
@@ -27,85 +32,114 @@ def plan_closing(context: Context) -> Context:
     """Take the next step of closing or reopening, and disarm an alarm that came with a snapshot."""
     closure = context.model.record.closure
     if closure is None:
-        return _open(context)
-    context = _STAGES[closure.stage](context, closure)
-    # The follower has to hear of another stage.
+        return _plan_open(context)
+    context = _STAGE_PLANNERS[closure.stage](context, closure)
+    # If the closure has changed, run another step soon to tell the change log's follower.
     return (
         context if context.model.record.closure == closure else context.wake_by(context.now + SOON)
     )
 
 
-def _open(context: Context) -> Context:
+def _plan_open(context: Context) -> Context:
+    """Handle a closing alarm in a cluster that the record shows as open.
+
+    Another cluster's alarm came with a restored snapshot, and is disarmed.  This cluster's own
+    alarm means that it is closed, and that the record was rebuilt without the closure.
+    """
     model = context.model
     alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing(alarm)]
     if not alarms:
         return context
-    if inherited := [alarm for alarm in alarms if alarm != _own(model)]:
+    if inherited := [alarm for alarm in alarms if alarm != _own_closing_alarm(model)]:
         return _disarm(context, inherited[0])
     # A member that is behind may still report the alarm after a reopening, but a quorum cannot.
-    answers = _answers(model, context.now)
-    found = answers and all(_own(model) in one.alarms for one in answers)
-    return decide(d.CLOSURE, context, d.AlarmFound()) if found else context
+    answers = _quorum_answers(model, context.now)
+    quorum_has_alarm = answers and all(
+        _own_closing_alarm(model) in answer.alarms for answer in answers
+    )
+    return (
+        decide(decisions.CLOSURE, context, decisions.AlarmFound()) if quorum_has_alarm else context
+    )
 
 
-def _stopping(context: Context, _closure: Closure) -> Context:
-    through = _through(context.model, context.now)
-    return context if through is None else gate.stop_writes(context, through)
+def _plan_stopping(context: Context, _closure: Closure) -> Context:
+    """Raise the closing alarm through a serving member."""
+    via_member = _member_to_ask(context.model, context.now)
+    return context if via_member is None else gate.stop_writes(context, via_member)
 
 
-def _storing(context: Context, closure: Closure) -> Context:
+def _plan_storing(context: Context, closure: Closure) -> Context:
+    """Wait until the backup target has the whole change log and the closing mark.
+
+    Raise the alarm again if writes may not have stopped.
+    """
     if in_doubt(context.model, context.now):
-        return _stopping(context, closure)
+        return _plan_stopping(context, closure)
     complete = marked(context.model.follower, closure.revision)
-    return decide(d.CLOSURE, context, d.MarkStored()) if complete else context
+    return decide(decisions.CLOSURE, context, decisions.MarkStored()) if complete else context
 
 
-def _closed(context: Context, closure: Closure) -> Context:
+def _plan_closed(context: Context, closure: Closure) -> Context:
+    """Store the change log again if the backup target lacks a change of the closed cluster.
+
+    Otherwise raise the alarm again if writes may not have stopped.
+    """
     follower = context.model.follower
     if why_backup(follower) or (
         follower.tail is not None and follower.tail.last > closure.revision
     ):
-        return decide(d.CLOSURE, context, d.MarkWithdrawn())
-    return _stopping(context, closure) if in_doubt(context.model, context.now) else context
+        return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
+    return _plan_stopping(context, closure) if in_doubt(context.model, context.now) else context
 
 
-def _unmarking(context: Context, _closure: Closure) -> Context:
+def _plan_unmarking(context: Context, _closure: Closure) -> Context:
+    """Wait until the closing mark is removed from the backup target."""
     removed = unmarked(context.model.follower)
-    return decide(d.CLOSURE, context, d.MarkRemoved()) if removed else context
+    return decide(decisions.CLOSURE, context, decisions.MarkRemoved()) if removed else context
 
 
-def _resuming(context: Context, _closure: Closure) -> Context:
-    """Members' answers may be older than the alarm, so it is disarmed even if none reports it."""
+def _plan_resuming(context: Context, _closure: Closure) -> Context:
+    """Disarm the closing alarm, and finish reopening once no serving member reports it.
+
+    The request is sent even if no member reports the alarm, because their last answers may be older
+    than the alarm.
+    """
     model, state = context.model, assess(context.model, context.now)
     raised = next(filter(is_closing, state.alarms), None)
     if model.closing.disarm_answered and state.serving and raised is None:
-        return decide(d.CLOSURE, context, d.AlarmDisarmed())
-    return _disarm(context, raised or _own(model))
+        return decide(decisions.CLOSURE, context, decisions.AlarmDisarmed())
+    return _disarm(context, raised or _own_closing_alarm(model))
 
 
-_STAGES: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = {
-    ClosureStage.STOPPING: _stopping,
-    ClosureStage.STORING: _storing,
-    ClosureStage.CLOSED: _closed,
-    ClosureStage.UNMARKING: _unmarking,
-    ClosureStage.RESUMING: _resuming,
+_STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = {
+    ClosureStage.STOPPING: _plan_stopping,
+    ClosureStage.STORING: _plan_storing,
+    ClosureStage.CLOSED: _plan_closed,
+    ClosureStage.UNMARKING: _plan_unmarking,
+    ClosureStage.RESUMING: _plan_resuming,
 }
 
 
 def in_doubt(model: Model, now: float) -> bool:
-    """Whether a member's last answer lacks the alarm or has a newer revision.  That answer may be
-    older than the alarm, or `etcdctl alarm disarm` was run."""
+    """Return whether writes may not have stopped in a cluster that is being closed.
+
+    That is so if a member's last answer lacks the alarm, or has a revision after the saved one.
+    Either the answer is older than the alarm, or `etcdctl alarm disarm` was run.
+    """
     closure = model.record.closure
     assert closure is not None
     return any(
-        one.revision > closure.revision or all(alarm.kind != CORRUPT for alarm in one.alarms)
-        for one in _answers(model, now)
+        answer.revision > closure.revision or all(alarm.kind != CORRUPT for alarm in answer.alarms)
+        for answer in _quorum_answers(model, now)
     )
 
 
 def checking_users(model: Model, now: float) -> bool:
-    """Whether the users of a closed cluster have yet to be read after a repeated `close` or a
-    failover.  If they cannot be read, the mark stands."""
+    """Return whether the change log's follower has yet to read the users of a closed cluster.
+
+    The alarm does not block changes to users, so they are read again after a repeated `close` or a
+    failover.  If they cannot be read, the closing mark stays.
+    """
     closure, follower = model.record.closure, model.follower
     if closure is None or closure.stage is not ClosureStage.CLOSED or not model.settings.change_log:
         return False
@@ -114,47 +148,56 @@ def checking_users(model: Model, now: float) -> bool:
     return follower.situation.member is not None or health_unknown(model, assess(model, now), now)
 
 
-def _own(model: Model) -> Alarm:
+def _own_closing_alarm(model: Model) -> Alarm:
     return closing_alarm(model.record.cluster_id)
 
 
-def _answers(model: Model, now: float) -> list[MemberHealth]:
-    """The last answers of the quorum that serves; none without one."""
+def _quorum_answers(model: Model, now: float) -> list[MemberHealth]:
+    """Return the last probe results of the serving quorum, or an empty list without a quorum."""
     state = assess(model, now)
     answers = (model.view(name).latest for name in state.agreeing if state.serving)
-    return [one for one in answers if one is not None]
+    return [answer for answer in answers if answer is not None]
 
 
-def _through(model: Model, now: float) -> Member | None:
-    """The member to ask: the leader if it answers, as the follower watches that one."""
+def _member_to_ask(model: Model, now: float) -> Member | None:
+    """Return the member through which to raise or disarm the closing alarm.
+
+    Prefer the leader, because the change log's follower watches it.  Return None if the cluster
+    does not serve, or if such a request is in progress.
+    """
     state = assess(model, now)
     if not state.serving or model.under_way(StopWrites, AllowWrites):
         return None
-    serving = (one for one in model.record.members if one.name in state.agreeing)
+    serving = (member for member in model.record.members if member.name in state.agreeing)
     return max(serving, key=lambda member: member.id == state.leader)
 
 
 def _disarm(context: Context, alarm: Alarm) -> Context:
-    through = _through(context.model, context.now)
-    return context if through is None else gate.allow_writes(context, alarm, through)
+    """Disarm a closing alarm through a serving member, if one can be asked now."""
+    via_member = _member_to_ask(context.model, context.now)
+    return context if via_member is None else gate.allow_writes(context, alarm, via_member)
 
 
 def take_writes_stopped(context: Context) -> Context:
-    """Save the revision of the member that has applied the alarm."""
+    """Save the revision that a member reported after it applied the closing alarm."""
     event, record = event_of(context, WritesStopped), context.model.record
     closure = record.closure
     if not context.model.in_charge or closure is None or closure.reopening:
         return context
     if event.cluster_id != record.cluster_id:
-        return _note(context, "a member of another cluster has answered")
-    context = _note(context, "")
+        return _set_failure(context, "a member of another cluster has answered")
+    context = _set_failure(context, "")
     if event.revision <= closure.revision:
         return context
-    return decide(d.CLOSURE, context, d.RevisionProven(revision=event.revision))
+    return decide(decisions.CLOSURE, context, decisions.FinalRevisionRead(revision=event.revision))
 
 
 def take_alarm_outcome(context: Context, command: Command) -> Context:
-    """Note how raising or disarming the alarm ended, and give up closing if etcd refuses it."""
+    """Handle the outcome of raising or disarming the closing alarm.
+
+    If etcd denies the request to raise it, closing is abandoned, because a later retry would stop
+    writes unexpectedly.
+    """
     model, event = context.model, context.event
     closure, reason = model.record.closure, getattr(event, "reason", "")
     stage = closure.stage if closure is not None and model.in_charge else None
@@ -163,12 +206,12 @@ def take_alarm_outcome(context: Context, command: Command) -> Context:
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
         view = evolve(model.closing, failure=reason, disarm_answered=answered)
         return context.update(closing=view)
-    raised = any(alarm.kind == CORRUPT for alarm in assess(model, context.now).alarms)
-    if denied and stage is ClosureStage.STOPPING and not raised:
+    alarm_raised = any(alarm.kind == CORRUPT for alarm in assess(model, context.now).alarms)
+    if denied and stage is ClosureStage.STOPPING and not alarm_raised:
         context = context.update(closing=evolve(model.closing, refusal=reason))
-        return decide(d.CLOSURE, context, d.StopRefused())
-    return _note(context, reason)
+        return decide(decisions.CLOSURE, context, decisions.StopRefused())
+    return _set_failure(context, reason)
 
 
-def _note(context: Context, failure: str) -> Context:
+def _set_failure(context: Context, failure: str) -> Context:
     return context.update(closing=evolve(context.model.closing, failure=failure))

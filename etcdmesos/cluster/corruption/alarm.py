@@ -1,8 +1,9 @@
-"""What is done about etcd's CORRUPT alarm, which stops all writes?
+"""This planner handles etcd's CORRUPT alarm, which stops all writes.
 
-etcd 3.4 and 3.5 often name no member, and may name a follower when the leader is the corrupt one.
-So the members are compared first.  The member that the alarm names is replaced only if all voters
-agree.  The alarm is disarmed once a corrupt member has been removed and all voters agree.
+The alarm must stay raised until a corrupt member has been removed and all voters agree.  The alarm
+alone does not identify that member: etcd 3.4 and 3.5 often name none, and may name a follower when
+the leader is corrupt.  So the members' hashes are compared first.  The member that the alarm names
+is replaced only if that comparison finds no difference.
 """
 
 from __future__ import annotations
@@ -21,65 +22,78 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import Alarm
 
 DISARM_AGAIN = 10.0
-"""Seconds until a request is repeated; the members' next answers show whether it worked."""
-COMPARE_AGAIN = 30.0
-"""Seconds until a comparison is repeated in which a voter gave no hash."""
+"""Seconds between requests to disarm.  The next probes show whether a request worked."""
+COMPARE_RETRY_SECONDS = 30.0
+"""Seconds until a comparison is repeated if a voter returned no hash."""
 
 
 def plan_corrupt_alarm(context: Context) -> Context:
-    """Compare the members when the alarm is raised or a corrupt one was removed, and act on the
-    result."""
+    """Take the next step of the repair after a CORRUPT alarm or the removal of a corrupt member.
+
+    The steps are: compare the members, mark the corrupt one, wait for its removal, compare again,
+    and disarm the alarm.
+    """
     model, now = context.model, context.now
     if not model.settings.compare_interval or not assess(model, now).serving:
         return context
-    alarms, removed = _raised(model, now), model.record.corrupt_removed
-    context = _note_change(context, alarms)
-    if not (alarms or removed) or any(member.corrupt for member in model.record.members):
+    alarms, corrupt_removed = _raised(model, now), model.record.corrupt_removed
+    context = _track_alarms_and_voters(context, alarms)
+    if not (alarms or corrupt_removed) or any(member.corrupt for member in model.record.members):
         return context
     if not all_voters_agree(context.model):
-        return _compare(context)
-    if not removed:
+        return _request_current_comparison(context)
+    if not corrupt_removed:
         return _mark_named(context, alarms)
     if alarms:
-        through = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
-        return gate.disarm(context, alarms[0], through, DISARM_AGAIN)
+        via_member = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
+        return gate.disarm(context, alarms[0], via_member, DISARM_AGAIN)
     return context.update_record(corrupt_removed="") if assess(model, now).healthy else context
 
 
 def _raised(model: Model, now: float) -> tuple[Alarm, ...]:
+    """Return the CORRUPT alarms, except the alarm with which the scheduler closes a cluster."""
     alarms = assess(model, now).alarms
     return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing(alarm))
 
 
-def _note_change(context: Context, alarms: tuple[Alarm, ...]) -> Context:
-    """Only a comparison after the last change of the alarms or of the serving voters counts."""
+def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Context:
+    """Remember when the CORRUPT alarms or the serving voters last changed during a repair.
+
+    Only a comparison that began after that time counts.
+    """
     model, view = context.model, context.model.comparison
     if not (alarms or model.record.corrupt_removed):
         return context.update(comparison=evolve(view, watched=None)) if view.watched else context
-    watched = (alarms, tuple(member.name for member in comparable(model, context.now)))
-    if watched == view.watched:
+    alarms_and_voters = (alarms, tuple(member.name for member in comparable(model, context.now)))
+    if alarms_and_voters == view.watched:
         return context
-    return context.update(comparison=evolve(view, watched=watched, changed_at=context.now))
+    return context.update(
+        comparison=evolve(view, watched=alarms_and_voters, changed_at=context.now)
+    )
 
 
-def _compare(context: Context) -> Context:
-    """Writes may be waiting, so a voter that gave no hash is soon asked again."""
+def _request_current_comparison(context: Context) -> Context:
+    """Request a comparison, unless one has begun since the alarms or the voters last changed.
+
+    If a majority agrees but a voter returned no hash, compare again soon, because the alarm may be
+    blocking writes.
+    """
     since = context.model.comparison.changed_at
     if majority_agrees(context.model):
-        since = max(since, context.now - COMPARE_AGAIN)
+        since = max(since, context.now - COMPARE_RETRY_SECONDS)
     return request(context, since)
 
 
 def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:
-    """Believe etcd, unless it names so many members that the others are no majority."""
-    members, ids = voters(context.model.record), {alarm.member_id for alarm in alarms}
-    named = [member.name for member in members if member.id in ids]
-    minority = has_quorum(len(members) - len(named), len(members))
-    return mark_corrupt(context, named) if minority else context
+    """Mark the voters that the alarms name as corrupt, if the other voters are a quorum."""
+    members, accused_ids = voters(context.model.record), {alarm.member_id for alarm in alarms}
+    accused = [member.name for member in members if member.id in accused_ids]
+    others_have_quorum = has_quorum(len(members) - len(accused), len(members))
+    return mark_corrupt(context, accused) if others_have_quorum else context
 
 
 def next_step(model: Model) -> Reason:
-    """What happens about the alarm, or what the operator has to do."""
+    """Return what the scheduler does next about the CORRUPT alarm, or what the operator must do."""
     if not model.settings.compare_interval:
         return Reason(Code.ALARM_NEEDS_OPERATOR)
     if model.record.corrupt_removed or any(member.corrupt for member in model.record.members):

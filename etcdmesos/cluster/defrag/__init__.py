@@ -1,5 +1,6 @@
-"""Freeing space in etcd: history is compacted, and the members are defragmented one by one.  Pure.
+"""This planner frees space in etcd: it compacts the history, and defragments each member in turn.
 
-`running` plans it and takes in the results; `view` is what is known.  Nothing of it is on record:
-if another scheduler takes over, the rest is not done, and the operator can ask for it again.
+`running.py` plans the steps and handles their results.  A run is not saved in the record.  If
+another scheduler takes over, the remaining steps are dropped, and the operator can request a new
+run.
 """

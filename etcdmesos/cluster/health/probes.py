@@ -11,7 +11,7 @@ from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.mesos.tasks import TaskState
 
-LEARNS_WITHIN = 10.0
+FAST_LEARNER_PROBE_SECONDS = 10.0
 """A learner is probed most often for this many seconds.  A slower learner has much to copy."""
 
 
@@ -41,9 +41,10 @@ def _worth_probing(model: Model, member: Member) -> bool:
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:
+    """Probe `member` if that is due, or schedule a wake-up for when it is."""
     view = context.model.view(member.name)
     due = view.probe_at
-    if (interval := _between_leaders(context.model, view, context.now)) is not None:
+    if (interval := _election_probe_interval(context.model, view, context.now)) is not None:
         due = min(due, view.latest_at + interval)
     if context.now < due:
         return context.wake_by(due)
@@ -51,7 +52,7 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
     return context.ask(ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.reached))
 
 
-def _between_leaders(model: Model, view: MemberView, now: float) -> float | None:
+def _election_probe_interval(model: Model, view: MemberView, now: float) -> float | None:
     """Return the shorter probe interval of a member whose leader is about to change, or None.
 
     Such a member has no leader, or names a leader that has exited or lost its quorum.
@@ -64,7 +65,7 @@ def _between_leaders(model: Model, view: MemberView, now: float) -> float | None
         return settings.probe_interval_joining if waits else None
     if leader_ended(model, latest.leader):
         return settings.probe_interval_joining
-    if not _too_many_ended(model):
+    if not _quorum_has_exited(model):
         return None
     # The leader steps down within two election time-outs (raft's CheckQuorum).  A reseed waits for
     # that.
@@ -73,12 +74,14 @@ def _between_leaders(model: Model, view: MemberView, now: float) -> float | None
     return settings.probe_interval_settling if steps_down else settings.probe_interval_joining
 
 
-def _too_many_ended(model: Model) -> bool:
-    config = voters(model.record)
-    return sum(model.ended(member) for member in config) > tolerated(len(config))
+def _quorum_has_exited(model: Model) -> bool:
+    """Return whether so many voters have exited that the others are not a quorum."""
+    members = voters(model.record)
+    return sum(model.ended(member) for member in members) > tolerated(len(members))
 
 
 def _plan_progress_probe(context: Context) -> Context:
+    """Send a test write if one is due.  Each retry goes through the next eligible voter."""
     model, progress = context.model, context.model.progress
     if model.under_way(ProbeProgress):
         return context
@@ -129,11 +132,15 @@ def next_moment(now: float, interval: float) -> float:
 
 
 def _probe_interval(model: Model, member: str, now: float) -> float:
+    """Return the seconds between probes of `member`, or between test writes if `member` is "".
+
+    The interval is shorter while a member joins, and while a new cluster starts.
+    """
     settings = model.settings
     probed, reseed = model.record.member(member), model.record.reseed
     if probed is not None and probed.role is Role.LEARNER:
-        soon = now - model.joining_since.get(member, now) < LEARNS_WITHIN
-        return settings.probe_interval_settling if soon else settings.probe_interval_joining
+        just_joined = now - model.joining_since.get(member, now) < FAST_LEARNER_PROBE_SECONDS
+        return settings.probe_interval_settling if just_joined else settings.probe_interval_joining
     if reseed is not None and reseed.stage is ReseedStage.SEEDING and member in ("", reseed.seed):
         return settings.probe_interval_settling
     if model.phase not in ("bootstrapping", "restoring"):

@@ -1,4 +1,4 @@
-"""How close is each member's database to its quota, and when will it reach it?"""
+"""This module tracks how close each member's database is to its quota, and when it will be full."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.disk_budget import DiskBudget
 
-NEARLY_FULL = 0.8
-"""The part of its quota from which a database is reported."""
-WORTH_FREEING = 0.1
-"""The part of its quota that a defragmentation must free to be worth a member's outage."""
-HORIZON = 30 * 86400.0
-"""Seconds.  Growth that would take longer to fill the quota is too slow to tell from noise."""
+NEARLY_FULL_SHARE = 0.8
+"""A database is reported once it fills this share of its quota."""
+WORTH_FREEING_SHARE = 0.1
+"""A defragmentation must free this share of the quota to be worth a member's downtime."""
+FORECAST_HORIZON_SECONDS = 30 * 86400.0
+"""Growth that would take longer than this to fill the quota is too slow to tell from noise."""
 
 
 @frozen(kw_only=True)
 class Space:
-    """One member's database, in bytes."""
+    """The size, quota and growth of one member's database, in bytes."""
 
     member: str
     size: int
@@ -36,30 +36,39 @@ class Space:
 
     @property
     def free(self) -> int:
-        """What a defragmentation would free, without a compaction."""
+        """Return the bytes that a defragmentation would free without a compaction."""
         return max(0, self.size - self.in_use)
 
     @property
     def nearly_full(self) -> bool:
-        return self.size >= NEARLY_FULL * self.quota
+        return self.size >= NEARLY_FULL_SHARE * self.quota
 
     @property
     def worth_freeing(self) -> bool:
-        return self.free >= WORTH_FREEING * self.quota
+        return self.free >= WORTH_FREEING_SHARE * self.quota
 
     @property
     def seconds_left(self) -> float | None:
-        """The time until the quota is reached: infinite without growth, None if it is not known."""
+        """Return the time until the quota is reached: infinite without growth, None if unknown."""
         if self.size >= self.quota:
             return 0.0
         if self.rate is None:
             return None
-        room = self.quota - self.in_use  # etcd fills the free pages before the file grows
-        return room / self.rate if room < self.rate * HORIZON else math.inf
+        remaining_bytes = (
+            self.quota - self.in_use
+        )  # etcd fills the free pages before the file grows
+        return (
+            remaining_bytes / self.rate
+            if remaining_bytes < self.rate * FORECAST_HORIZON_SECONDS
+            else math.inf
+        )
 
 
 def spaces(model: Model, now: float) -> list[Space]:
-    """The databases of the voters that serve.  The quota of an external member is not known."""
+    """Return the database usage of each serving voter.
+
+    External members are left out, because their quota is not known.
+    """
     return [
         Space(
             member=member.name,
@@ -77,26 +86,29 @@ def spaces(model: Model, now: float) -> list[Space]:
 
 
 def disk_of(model: Model, member: Member) -> DiskBudget:
-    """The disk that `member` was launched with."""
-    had = launched_with(model, member)
-    sandbox = float(had.get("disk", model.settings.disk))
-    return DiskBudget.of(sandbox, member.volume, had.get("options", "").split())
+    """Return the disk budget that `member` was launched with."""
+    launch_config = launched_with(model, member)
+    sandbox_disk = float(launch_config.get("disk", model.settings.disk))
+    return DiskBudget.of(sandbox_disk, member.volume, launch_config.get("options", "").split())
 
 
 def keep_quota(context: Context) -> Context:
-    """A cluster that has the larger default quota of an earlier version keeps it.  Otherwise an
-    upgrade of the scheduler could stop its writes, or prevent the replacement of its members."""
+    """Keep the larger default quota of an earlier scheduler version, if a member has it.
+
+    Otherwise an upgrade of the scheduler could stop the cluster's writes, or prevent the
+    replacement of its members.
+    """
     model, settings = context.model, context.model.settings
-    earlier = settings.earlier_quota_bytes
-    if earlier <= settings.quota_bytes or model.flags is not None:
+    earlier_quota = settings.earlier_quota_bytes
+    if earlier_quota <= settings.quota_bytes or model.flags is not None:
         return context
 
-    def has_it(member: Member) -> bool:
+    def has_earlier_quota(member: Member) -> bool:
         if member.given:
-            return quota_of(member, settings) == earlier
+            return quota_of(member, settings) == earlier_quota
         latest = model.view(member.name).latest  # the record does not have its quota
-        return latest is not None and latest.db_size >= NEARLY_FULL * settings.quota_bytes
+        return latest is not None and latest.db_size >= NEARLY_FULL_SHARE * settings.quota_bytes
 
-    if not any(map(has_it, model.record.members)):
+    if not any(map(has_earlier_quota, model.record.members)):
         return context
-    return context.update(settings=evolve(settings, quota_bytes=earlier))
+    return context.update(settings=evolve(settings, quota_bytes=earlier_quota))
