@@ -70,7 +70,8 @@ def record_closure(context: Context) -> Context:
 
 def record_revision(context: Context) -> Context:
     """Save the last revision of the cluster that is being closed."""
-    closure, revision = context.model.record.closure, event_of(context, FinalRevisionRead).revision
+    closure = context.model.record.closure
+    revision = event_of(context, FinalRevisionRead).revision
     assert closure is not None
     return context.update_record(closure=evolve(closure, revision=revision))
 

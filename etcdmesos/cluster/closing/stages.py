@@ -35,9 +35,8 @@ def plan_closing(context: Context) -> Context:
         return _plan_open(context)
     context = _STAGE_PLANNERS[closure.stage](context, closure)
     # If the closure has changed, run another step soon to tell the change log's follower.
-    return (
-        context if context.model.record.closure == closure else context.wake_by(context.now + SOON)
-    )
+    unchanged = context.model.record.closure == closure
+    return context if unchanged else context.wake_by(context.now + SOON)
 
 
 def _plan_open(context: Context) -> Context:
@@ -104,7 +103,8 @@ def _plan_resuming(context: Context, _closure: Closure) -> Context:
     The request is sent even if no member reports the alarm, because their last answers may be older
     than the alarm.
     """
-    model, state = context.model, assess(context.model, context.now)
+    model = context.model
+    state = assess(model, context.now)
     raised = next(filter(is_closing, state.alarms), None)
     if model.closing.disarm_answered and state.serving and raised is None:
         return decide(decisions.CLOSURE, context, decisions.AlarmDisarmed())
@@ -180,7 +180,8 @@ def _disarm(context: Context, alarm: Alarm) -> Context:
 
 def take_writes_stopped(context: Context) -> Context:
     """Save the revision that a member reported after it applied the closing alarm."""
-    event, record = event_of(context, WritesStopped), context.model.record
+    event = event_of(context, WritesStopped)
+    record = context.model.record
     closure = record.closure
     if not context.model.in_charge or closure is None or closure.reopening:
         return context
@@ -199,7 +200,8 @@ def take_alarm_outcome(context: Context, command: Command) -> Context:
     writes unexpectedly.
     """
     model, event = context.model, context.event
-    closure, reason = model.record.closure, getattr(event, "reason", "")
+    closure = model.record.closure
+    reason = getattr(event, "reason", "")
     stage = closure.stage if closure is not None and model.in_charge else None
     denied = isinstance(event, CommandFailed) and lacks_access(reason)
     if isinstance(command, AllowWrites):

@@ -36,7 +36,8 @@ def plan_corrupt_alarm(context: Context) -> Context:
     model, now = context.model, context.now
     if not model.settings.compare_interval or not assess(model, now).serving:
         return context
-    alarms, corrupt_removed = _raised(model, now), model.record.corrupt_removed
+    alarms = _raised(model, now)
+    corrupt_removed = model.record.corrupt_removed
     context = _track_alarms_and_voters(context, alarms)
     if not (alarms or corrupt_removed) or any(member.corrupt for member in model.record.members):
         return context
@@ -86,7 +87,8 @@ def _request_current_comparison(context: Context) -> Context:
 
 def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     """Mark the voters that the alarms name as corrupt, if the other voters are a quorum."""
-    members, accused_ids = voters(context.model.record), {alarm.member_id for alarm in alarms}
+    members = voters(context.model.record)
+    accused_ids = {alarm.member_id for alarm in alarms}
     accused = [member.name for member in members if member.id in accused_ids]
     others_have_quorum = has_quorum(len(members) - len(accused), len(members))
     return mark_corrupt(context, accused) if others_have_quorum else context

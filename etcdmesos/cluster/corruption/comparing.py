@@ -31,13 +31,16 @@ RETRY_SECONDS = 5.0
 doubles while comparisons decide nothing."""
 HASH_TIMEOUT_SECONDS = 20.0
 """A member has this long to return its hash, plus extra time for a large database."""
-STALL_SECONDS, HASHED_BYTES_PER_SECOND = 5.0, 512 * 1024 * 1024
-"""A member may apply no writes for so many seconds, plus one for each so many bytes."""
+STALL_SECONDS = 5.0
+"""A member may apply no writes for this long during a comparison, plus the time for hashing."""
+HASHED_BYTES_PER_SECOND = 512 * 1024 * 1024
 REPORT_AFTER_REPEATS = 8
 """This many comparisons in a row without a result are reported.  They take about ten minutes."""
-REPORT_AFTER_OMISSIONS, REPORT_OMISSIONS_AFTER_SECONDS = 3, 600.0
-"""A voter is reported once it is left out of so many comparisons in a row, if they span so many
-seconds or the regular intervals.  Backups cause several comparisons during one short outage."""
+REPORT_AFTER_OMISSIONS = 3
+"""A voter is reported once it is left out of this many comparisons in a row."""
+REPORT_OMISSIONS_AFTER_SECONDS = 600.0
+"""Those comparisons must also span this long, or their regular intervals if that is shorter.
+Otherwise one short outage could be reported, because backups cause extra comparisons."""
 
 
 def plan_comparison(context: Context) -> Context:
@@ -69,7 +72,8 @@ def comparable(model: Model, now: float) -> list[Member]:
 
     The list is empty while the cluster does not serve, and during a reseed or restore.
     """
-    state, record = assess(model, now), model.record
+    state = assess(model, now)
+    record = model.record
     if not (state.serving and record.cluster_id) or model.phase in ("reseeding", "restoring"):
         return []
     serving = (member for member in voters(record) if member.name in state.agreeing)
@@ -120,7 +124,8 @@ def take_hashes(context: Context) -> Context:
 
 def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> dict[str, Omission]:
     """Return the voters that this comparison could not judge, with how often in a row and why."""
-    view, omitted = model.comparison, {}
+    view = model.comparison
+    omitted = {}
     judged = result.agreeing.union(*result.conflicts)
     for name in (m.name for m in voters(model.record) if not (m.corrupt or m.name in judged)):
         reason = event.failures.get(name, "it was not serving")
@@ -148,7 +153,8 @@ def _finish_comparison(context: Context, view: ComparisonView, *, repeat: bool) 
     A difference that awaits confirmation is checked after the shortest delay.  Other retries back
     off.
     """
-    repeats, due_at = view.repeats + 1 if repeat else 0, view.due_at
+    repeats = view.repeats + 1 if repeat else 0
+    due_at = view.due_at
     if repeat:
         awaits_confirmation = view.last.differing and not view.failure
         delay = doubling(
@@ -209,7 +215,8 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
 
     A recent comparison counts even if it failed.
     """
-    model, member_count = context.model, len(comparable(context.model, context.now))
+    model = context.model
+    member_count = len(comparable(model, context.now))
     if not model.settings.compare_interval or member_count < 2:
         return context, False
     max_duration = (member_count + 1) * (HASH_TIMEOUT_SECONDS + copy_seconds(model))

@@ -29,7 +29,8 @@ def suspect_log_from(context: Context, member: str) -> Context:
     If that point is not known, start from the newest backup with an agreed hash, or else from the
     oldest backup.  Nothing is saved if the follower has not read from the member since then.
     """
-    model, cluster_id = context.model, context.model.record.cluster_id
+    model = context.model
+    cluster_id = model.record.cluster_id
     suspect = SuspectLog(cluster_id=cluster_id, after=0, since=0.0)
     if model.comparison.cluster_id == cluster_id and member in model.comparison.verified:
         revision, agreed_at = model.comparison.verified[member]

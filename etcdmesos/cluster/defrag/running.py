@@ -95,7 +95,8 @@ def _start_automatically(context: Context) -> Context:
 
 def _start_early_run(context: Context) -> Context:
     """Start an early run if a database is nearly full, and has enough free pages to reclaim."""
-    model, now, last_run = context.model, context.now, context.model.defrag
+    model, now = context.model, context.now
+    last_run = model.defrag
     if last_run is not None and now < last_run.began + EARLY_RUN_INTERVAL_SECONDS:
         return context
     due = any(space.nearly_full and space.worth_freeing for space in spaces(model, now))
@@ -175,7 +176,8 @@ def _finish_run(
 
 def take_defragmented(context: Context) -> Context:
     """Add a member's result to the run, and do not count its downtime as an absence."""
-    sizes, run = event_of(context, MemberDefragmented).sizes, context.model.defrag
+    sizes = event_of(context, MemberDefragmented).sizes
+    run = context.model.defrag
     if run is None:
         return context
     context = missed_anew(context, sizes.member)
@@ -193,7 +195,8 @@ def take_defrag_outcome(context: Context, command: Command) -> Context:
     if isinstance(context.event, CommandDone) and isinstance(command, DisarmAlarm):
         disarmed = (*run.disarmed, command.alarm)
         return context.update(defrag=evolve(run, since=context.now, disarmed=disarmed))
-    failure, context = getattr(context.event, "reason", ""), missed_anew(context, command.member)
+    failure = getattr(context.event, "reason", "")
+    context = missed_anew(context, command.member)
     return _finish_run(
         context, run, Reason(Code.DEFRAG_FAILED, member=command.member, said=failure), failed=True
     )

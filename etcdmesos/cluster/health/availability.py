@@ -47,7 +47,8 @@ def note_availability(context: Context) -> Context:
 
 def availability(model: Model, now: float) -> Availability:
     """Return the cluster's availability at `now`, or the model's own object if it is unchanged."""
-    last, commits = model.availability, _commits(model, now)
+    last = model.availability
+    commits = _commits(model, now)
     state = _current_state(model, now, commits=commits)
     if state is last.state and commits is last.commits:
         return last
@@ -83,7 +84,8 @@ def _retrying_test_write(model: Model, now: float) -> bool:
 
     That is assumed while an earlier write succeeded recently, and a quorum still has a leader.
     """
-    progress, settings, members = model.progress, model.settings, voters(model.record)
+    progress, settings = model.progress, model.settings
+    members = voters(model.record)
     if progress.made_at is None or not model.availability.commits:
         return False
     max_age = FRESH_INTERVALS * settings.probe_interval + settings.probe_patience
@@ -135,7 +137,8 @@ def _state_with_commits(model: Model, now: float) -> State:
         return State.HEALTHY
     if failed(model, now):
         return State.AT_RISK
-    last_state, members = model.availability.state, voters(model.record)
+    last_state = model.availability.state
+    members = voters(model.record)
     if last_state is State.HEALTHY:
         return (
             last_state  # if members are missing and none has failed, the cluster is being enlarged
@@ -153,7 +156,8 @@ def _without_writes(model: Model, now: float) -> State:
     It is unknown if a quorum may be serving clients while it rejects this scheduler, is unreachable
     from it, or has not been probed for long enough.
     """
-    members, progress = voters(model.record), model.progress
+    members = voters(model.record)
+    progress = model.progress
     inaccessible = {*unseen(model, now), *(m.name for m in members if refuses_status(model, m))}
     if _old_cluster_stopped(model, now) or locked_out(model, now):
         return State.DOWN
@@ -202,7 +206,8 @@ def failed(model: Model, now: float) -> list[Member]:
 
 def is_up(model: Model, member: Member, now: float) -> bool:
     """Return whether the voter serves, allowing it a moment to learn of a new leader."""
-    view, settings = fresh_view(model, member, now), model.settings
+    view = fresh_view(model, member, now)
+    settings = model.settings
     if view is None or member.corrupt or member.step is Step.REMOVING:
         return False
     if view.leaderless_since is not None and now - view.leaderless_since > settings.probe_patience:
@@ -225,7 +230,8 @@ def planned_absence(model: Model, member: Member, now: float) -> bool:
 
 def returning(model: Model, member: Member, now: float) -> bool:
     """Return whether the member's new task is starting after a planned restart, and is not late."""
-    restart, view = model.restarts.get(member.name), model.view(member.name)
+    restart = model.restarts.get(member.name)
+    view = model.view(member.name)
     if restart is None or not restart.planned or model.ended(member) or down_reason(model, member):
         return False
     served = view.latest is not None and view.latest.serving_voter

@@ -137,7 +137,8 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
     The interval is shorter while a member joins, and while a new cluster starts.
     """
     settings = model.settings
-    probed, reseed = model.record.member(member), model.record.reseed
+    probed = model.record.member(member)
+    reseed = model.record.reseed
     if probed is not None and probed.role is Role.LEARNER:
         just_joined = now - model.joining_since.get(member, now) < FAST_LEARNER_PROBE_SECONDS
         return settings.probe_interval_settling if just_joined else settings.probe_interval_joining
