@@ -104,14 +104,16 @@ FORMAT = 1
 ENCRYPTED_FORMAT = 2
 """Versions without encryption cannot read such a manifest, so they neither restore nor delete its
 backup."""
-NEEDS_KEY = "is encrypted and needs a private key"
-"""Every error about a missing or wrong key contains this text."""
 MISSING = "is missing at the backup target, which may not be mounted"
 """Every error about a missing backup that is known to exist contains this text."""
 
 
 class NoKey(EtcdMesosError):
     """The private key is missing or wrong.  This says nothing about the state of the data."""
+
+
+class MissingBackup(EtcdMesosError):
+    """The target does not list a backup that is known to exist."""
 
 
 class BadManifest(EtcdMesosError):

@@ -8,6 +8,7 @@ remembered here: an executor without an answer asks again.
 from __future__ import annotations
 
 from etcdmesos.certificates.contents import RENEWED_AFTER, RENEWED_EVERY, of_member
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.model import Context, Model
@@ -31,7 +32,7 @@ def take_certificate_request(context: Context) -> Context:
         request is None
         or tls is None
         or not model.in_charge
-        or objection_to_certificate(event, model)
+        or certificate_request_blocker(event, model)
         or _being_signed(model, request)
     ):
         return context
@@ -60,25 +61,23 @@ def _being_signed(model: Model, request: CertificateRequest) -> bool:
     )
 
 
-def objection_to_certificate(event: Event, model: Model) -> str:
-    """Why a request for a certificate is refused; "" when it is granted, or `event` is none."""
+def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
+    """Return why the certificate that `event` requests is refused, or None.
+
+    The result is also None if `event` requests no certificate.
+    """
     request = _request(event) if isinstance(event, e.ExecutorSaid) else None
     if request is None or not model.in_charge:
-        return ""
+        return None
     assert isinstance(event, e.ExecutorSaid)
     member = model.record.holder(request.task_id)
     task = member.tasks[-1] if member is not None else None
+    requested = f"{event.executor_id} requested a certificate for {request.task_id}"
     if task is None:
-        return (
-            f"{event.executor_id} requested a certificate for {request.task_id}, which is not a "
-            "member's task"
-        )
+        return refusal(f"{requested}, which is not a member's task")
     if (task.id, task.executor_id) != (request.task_id, event.executor_id):
-        return (
-            f"{event.executor_id} requested a certificate for {request.task_id}, which it does not "
-            "run"
-        )
-    return ""
+        return refusal(f"{requested}, which it does not run")
+    return None
 
 
 def take_signed(context: Context) -> Context:

@@ -355,6 +355,7 @@ class Code(enum.Enum):
         "no member started or stopped"
     )
     FINDING = "{said}"
+    REFUSED = "{refusal}"
     NOT_DECIDED = "the scheduler has not decided on this step yet"
     OPERATION_IN_PROGRESS = "waiting for {operation} to finish"
 
@@ -554,6 +555,7 @@ class Code(enum.Enum):
         "{member} cannot be updated while backups are failing: fix the backups, or continue with "
         "etcd-mesos-ctl rollout start -without-backup"
     )
+    UP_TO_DATE = "no member differs from the current flags"
     ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
     ROLLOUT_STOPPED = (
         "the rollout has stopped, because {said}: run etcd-mesos-ctl rollout start to retry, or "
@@ -857,6 +859,11 @@ def of_an_end(member: str, status: TaskStatus) -> Reason:
     """`member` is dead, as `status` says."""
     declared = status.state is TaskState.GONE_BY_OPERATOR
     return of_a_task(Code.MEMBER_DECLARED_DEAD if declared else Code.MEMBER_DEAD, member, status)
+
+
+def refusal(text: str) -> Reason:
+    """Return a reason for refusing a request that no code has to tell from other refusals."""
+    return Reason(Code.REFUSED, refusal=text)
 
 
 def mebibytes(octets: int) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from functools import cache
 
 from etcdmesos.cluster.queries.readiness import readiness_blocker
+from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import OperatorAsked
@@ -18,7 +19,9 @@ from etcdmesos.statemachine.triggers import event_name
 def refuse(context: Context) -> Context:
     """Answer that this request is not possible in this phase."""
     request = event_of(context, e.OperatorAsked)
-    return refused(context, not_now(context) or refused_in(context.model.phase, type(request)))
+    return refused(
+        context, request_blocker(context) or phase_blocker(context.model.phase, type(request))
+    )
 
 
 def another(context: Context, name: str) -> str:
@@ -27,7 +30,7 @@ def another(context: Context, name: str) -> str:
     return "" if name == ours else f"this scheduler manages cluster {ours}, not {name}"
 
 
-def not_now(context: Context) -> str:
+def request_blocker(context: Context) -> str:
     """Why no request can be recorded at the moment; "" when it can be."""
     model = context.model
     if model.in_charge:
@@ -41,17 +44,17 @@ def accepted(context: Context, text: str) -> Context:
     return context.emit(AnswerOperator(number=number, accepted=True, text=text))
 
 
-def refused(context: Context, text: str) -> Context:
+def refused(context: Context, text: Reason | str) -> Context:
     """Answer that the request is refused, and why."""
     number = event_of(context, e.OperatorAsked).number
-    return context.emit(AnswerOperator(number=number, accepted=False, text=text))
+    return context.emit(AnswerOperator(number=number, accepted=False, text=str(text)))
 
 
 REFUSE = "refuse"
 """The action of transitions that refuse."""
 
 
-def refused_in(phase: str, request: type[OperatorAsked], *conditions: str) -> str:
+def phase_blocker(phase: str, request: type[OperatorAsked], *conditions: str) -> str:
     """Why `request` is refused in `phase`, where these conditions of the chart hold; "" when the
     chart allows it."""
     why = _refusals(frozenset(conditions)).get((phase, event_name(request)))

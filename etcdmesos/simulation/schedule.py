@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from attrs import define, field, frozen
 
 from etcdmesos.cluster.migration.failures import stopped
-from etcdmesos.cluster.migration.members import halved
+from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode
@@ -94,7 +94,7 @@ def run(
             options.volume_size
             and durable is not None
             and durable.framework_id
-            and not halved(durable)
+            and not uninstall_blocker(durable)
         ):
             uninstall(world)
 

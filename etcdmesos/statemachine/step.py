@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
-from attrs import frozen
+from attrs import field, frozen
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -188,6 +188,8 @@ class CommandFailed(Event, Generic[C]):
 
     command: C
     reason: str
+    error_type: type[Exception] = field(default=Exception, repr=False, eq=False)
+    """The class of the exception that the port caught, so that no code has to parse `reason`."""
 
 
 @frozen(kw_only=True)

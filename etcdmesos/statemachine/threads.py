@@ -160,9 +160,11 @@ def outcome(
             raise TypeError(f"{type(command).__name__} returned {event!r}, which is not an event")
         return event
     except expected as error:
+        error_type: type[Exception] = type(error)
         reason = " ".join(str(error).split()) or type(error).__name__
         safe_to_call_failed = harmless or getattr(error, "certain", False)
     except (Exception, SystemExit) as error:  # a program's main() may call sys.exit()
+        error_type = Exception
         error_class = type(error).__name__
         logger.error(
             "internal error",
@@ -171,9 +173,9 @@ def outcome(
         )
         reason = f"error in the {process}: {error_class if knows_secrets else repr(error)}"
         safe_to_call_failed = harmless
-    return (CommandFailed if safe_to_call_failed else CommandUnknown)(
-        command=command, reason=reason
-    )
+    if safe_to_call_failed:
+        return CommandFailed(command=command, reason=reason, error_type=error_type)
+    return CommandUnknown(command=command, reason=reason)
 
 
 class WorkerClosed(EtcdMesosError):

@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.certificates.contents import DAY, members_name
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
-from etcdmesos.cluster.requests.move import objection_to_move_out
+from etcdmesos.cluster.requests.move import move_out_blocker
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.rollout.undo import OTHER_FLAGS
 from etcdmesos.cluster.state import events as e
@@ -167,8 +167,8 @@ def test_a_member_outside_can_reach_those_that_speak_tls_alone(stage) -> None:
     first, *others = stage.model.record.members
     others = [evolve(member, scheme="http", certified=True) for member in others]
     model = evolve(stage.model, record=evolve(stage.model.record, members=(first, *others)))
-    assert "begin with https://" in objection_to_move_out(model, "x=http://x:2380")
-    assert objection_to_move_out(model, "x=https://x:2380") == ""
+    assert "begin with https://" in str(move_out_blocker(model, "x=http://x:2380"))
+    assert not move_out_blocker(model, "x=https://x:2380")
 
 
 @pytest.mark.parametrize("tls", [TlsSettings(lifetime=DAY), None])

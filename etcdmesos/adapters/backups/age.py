@@ -17,7 +17,6 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 import pyrage
 from attrs import field, frozen
 
-from etcdmesos.backups.manifest import NEEDS_KEY
 from etcdmesos.backups.manifest import NoKey as NoKey
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -95,7 +94,9 @@ def decrypt(
     `recipients` are the public keys that it was encrypted for, if they are known.  Without them a
     damaged header cannot be told from a wrong key.
     """
-    wanted = f"{name} {NEEDS_KEY}" + (f" for {' or '.join(recipients)}" if recipients else "")
+    wanted = f"{name} is encrypted and needs a private key"
+    if recipients:
+        wanted += f" for {' or '.join(recipients)}"
     wrong = NoKey(f"{wanted}: add it to -backup-private-key-file, which has no matching key")
     try:
         private = keys.read()

@@ -44,6 +44,10 @@ class Damaged(TargetFailed):
     """What lies there is not what was put there; another time it will be no better."""
 
 
+class _MissingAtTarget(TargetFailed, names.MissingBackup):
+    """A backup is missing, which is a failure of the target: it may not be mounted."""
+
+
 class BackupRepository:
     """May be used from one thread at a time."""
 
@@ -81,7 +85,7 @@ class BackupRepository:
         """List the backups.  Raises TargetFailed, also if the backup `expected` is missing."""
         catalogue = self._reader.read(self._wall_clock())
         if catalogue.lacks(expected):
-            raise TargetFailed(f"{expected} {names.MISSING}")
+            raise _MissingAtTarget(f"{expected} {names.MISSING}")
         return catalogue
 
     def save_index(self) -> None:

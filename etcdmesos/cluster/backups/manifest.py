@@ -38,7 +38,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         tool=settings.tool,
         survivor=run.survivor is not None,
         leftover=run.of_leftover,
-        before_restore=model.backups.before_restore and run.survivor is None,
+        before_restore=run.before_restore,
         reason=_reason(model, run),
         restored_from=ancestor(record),
         branch=_branch(record, cluster.generation),
@@ -55,12 +55,12 @@ def _reason(model: Model, run: BackupRun) -> str:
     reseed = model.record.reseed
     if run.is_undo and reseed is not None and reseed.point is not None:
         return _undo_reason(model, reseed.point)
-    if run.survivor or model.backups.before_restore:
+    if run.survivor or run.before_restore:
         return ""
     order, view = model.restore_prepared(), model.backups
     asked_at, point = (order.saving_since, order.point) if order else (None, None)
     if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
-        return view.reason or purpose.SCHEDULED
+        return run.reason or purpose.SCHEDULED
     return _undo_reason(model, point)
 
 

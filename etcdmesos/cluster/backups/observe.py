@@ -99,6 +99,7 @@ def take_verified(context: Context) -> Context:
     if manifest.leftover:
         view = evolve(view, run=None if ours else view.run, look_at=context.now)
         return note_upload(context.update(backups=view), manifest.member, manifest.name)
+    fulfilled = view.run.requests if view.run and ours else frozenset()
     counted = evolve(
         view,
         run=None if ours else view.run,
@@ -107,7 +108,8 @@ def take_verified(context: Context) -> Context:
         failures=0,
         failure="",
         last=manifest,
-        before_restore=view.before_restore and not manifest.before_restore,
+        requests=view.requests - fulfilled,
+        before_restore=view.before_restore and (view.asked or not manifest.before_restore),
         reason=view.reason if view.asked else "",
         taken=view.taken + 1,
         look_at=context.now,

@@ -135,6 +135,9 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
         second=view.refused_at is not None,
         data_hash=agreed_since(model, member, since),
         users=_users(model),
+        requests=view.requests,
+        reason=view.reason,
+        before_restore=view.before_restore,
     )
     begun = evolve(view, asked=False, refused_at=None, wanted_since=None)
     return _open(context.update(backups=begun), run, size)
@@ -313,6 +316,7 @@ def fail(context: Context, reason: str) -> Context:
         failures=failures,
         failed=view.failed + 1,
         failure=reason,
+        requests=view.requests - run.requests if run else view.requests,
         due_at=again,
         avoided=view.avoided
         if run is None or run.way is None

@@ -7,6 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.alarms import corrupt_ids
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.commands import Command, MoveLeader
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, HandoverView, Model
@@ -44,28 +45,28 @@ def _applied(model: Model, member: Member) -> int:
     return latest.applied_index if latest is not None else 0
 
 
-def objection_to_handover(model: Model, now: float, name: str) -> str:
-    """Why the member `name`, or any other one for "", can't become the leader; "" when it can."""
+def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | None:
+    """Return why the member `name` cannot become the leader, or None.  "" means any follower."""
     state = assess(model, now)
     if not state.serving:
-        return "the cluster is not serving, so it has no leader"
+        return refusal("the cluster is not serving, so it has no leader")
     if model.under_way(MoveLeader):
-        return f"leadership is already being moved to {model.handover.member}"
+        return refusal(f"leadership is already being moved to {model.handover.member}")
     if all(member.id != state.leader for member in model.record.members):
-        return "cannot move leadership from a member that this scheduler did not add"
+        return refusal("cannot move leadership from a member that this scheduler did not add")
     if not name:
-        none = successor(model, state, now) is None
-        return "no other member can become the leader" if none else ""
+        has_successor = successor(model, state, now) is not None
+        return None if has_successor else refusal("no other member can become the leader")
     member = model.record.member(name)
     if member is None:
-        return model.record.unknown(name)
+        return refusal(model.record.unknown(name))
     if member.id == state.leader:
-        return f"{name} is already the leader"
+        return refusal(f"{name} is already the leader")
     if name not in state.agreeing or member.step is Step.REMOVING:
-        return f"{name} is not serving as a voter"
+        return refusal(f"{name} is not serving as a voter")
     if defragmenting(model, member):
-        return f"{name} is being defragmented and cannot answer clients"
-    return ""
+        return refusal(f"{name} is being defragmented and cannot answer clients")
+    return None
 
 
 def hand_over(context: Context, state: Assessment, member: Member) -> Context:

@@ -8,6 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -15,28 +16,28 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.tasks.stopping import stop_tasks
 
 
-def objection_to_restart(record: Record, member: Member) -> str:
-    """Why `member` can't be restarted; "" when it can be."""
+def planned_restart_blocker(record: Record, member: Member) -> Reason | None:
+    """Return why `member` cannot be restarted with its data, or None."""
     if member.outside is not None:
-        return f"{member.name} is an external member: restart it on its own machine"
+        return refusal(f"{member.name} is an external member: restart it on its own machine")
     size = len(voters(record))
     if not has_quorum(size - 1, size):
-        return (
+        return refusal(
             f"while {member.name} restarts, the remaining members would have no quorum: use "
             f"etcd-mesos-ctl replace {member.name}, which adds another member first"
         )
     if not member.sandbox:
-        return (
+        return refusal(
             f"the location of {member.name}'s data is unknown: use etcd-mesos-ctl replace "
             f"{member.name}"
         )
-    return ""
+    return None
 
 
 def next_to_end(model: Model, state: Assessment, now: float) -> Member | None:
     """The next member to restart, the leader last; None when none is due yet."""
     record = model.record
-    wanted = [m for m in voters(record) if m.renewal and not objection_to_restart(record, m)]
+    wanted = [m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)]
     member = next(iter(in_turn(wanted, state)), None)
     if member is None or model.ending(member) or model.ended(member):
         return None

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.membership.leader_transfer import (
     hand_over,
-    objection_to_handover,
+    leader_transfer_blocker,
     successors,
 )
 from etcdmesos.cluster.queries.health import assess
@@ -38,5 +38,5 @@ def _has_to_wait(model: Model, now: float) -> bool:
     return (
         any(at is not None and now < at + AGAIN for at in earlier)
         or any(in_progress(model, operation, now) for operation in Operation)
-        or bool(objection_to_handover(model, now, ""))
+        or leader_transfer_blocker(model, now, "") is not None
     )

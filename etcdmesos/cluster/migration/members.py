@@ -8,6 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.migration import Outside
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
@@ -16,14 +17,14 @@ OURS = re.compile(r"etcd-\d+")
 """What members here are called."""
 
 
-def halved(record: Record) -> str:
-    """Why this cluster can't end here, as some of its members run outside; "" when it can."""
+def uninstall_blocker(record: Record) -> Reason | None:
+    """Return why external members prevent an uninstall, or None."""
     # Those declared dead have a task that stands for their end, and who has not started no address.
     living = [m.name for m in external_members(record) if m.client_url and not m.tasks]
     outside = ", ".join(living)
     if not outside or len(external_members(record)) == len(record.members):
-        return ""
-    return (
+        return None
+    return refusal(
         f"{outside} would be left without a quorum: first finish the migration with etcd-mesos-ctl "
         "move-out or move-in"
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.membership.target_size import with_size_given
-from etcdmesos.cluster.migration.members import halved
+from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.new_cluster import awaits, reads_copies
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
@@ -119,7 +119,7 @@ def _mistake(record: Record, settings: Settings) -> str:
     if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
         return mistake_about_tls(record, settings)
     if settings.run_mode is RunMode.UNINSTALL and not record.uninstalling:
-        return halved(record)
+        return str(uninstall_blocker(record) or "")
     return ""
 
 

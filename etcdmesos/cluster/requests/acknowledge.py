@@ -7,7 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.protections import Protections
@@ -18,7 +18,7 @@ from etcdmesos.statemachine.context import event_of
 
 def take_acknowledge(context: Context) -> Context:
     """Clear only the named finding, so that nobody turns encryption off by accident."""
-    if blocker := not_now(context):
+    if blocker := request_blocker(context):
         return refused(context, blocker)
     match event_of(context, AcknowledgeAsked).finding:
         case "data_loss":

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.record import Origin
 
 def take_cancel_restore(context: Context) -> Context:
     """Put the lost members back, so that they restart with any data that their agents have."""
-    if blocker := not_now(context) or _cancel_blocker(context.model):
+    if blocker := request_blocker(context) or _cancel_blocker(context.model):
         return refused(context, blocker)
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())

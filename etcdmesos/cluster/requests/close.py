@@ -14,7 +14,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import mebibytes
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed
@@ -33,7 +33,7 @@ that alarm replaces the closing one and allows deletes again."""
 
 def take_close(context: Context) -> Context:
     """Save that the cluster is to be closed.  If it is already, its users may just have changed."""
-    if objection := not_now(context) or objection_to_closing(context.model, context.now):
+    if objection := request_blocker(context) or close_blocker(context.model, context.now):
         return refused(context, objection)
     said = "stopping all writes, then storing the rest of the change log and marking it as closed"
     said = "; ".join([said, *_warnings(context.model)])
@@ -44,7 +44,7 @@ def take_close(context: Context) -> Context:
 def take_reopen(context: Context) -> Context:
     """Save that the cluster is to take writes again."""
     force, model = event_of(context, ReopenAsked).force, context.model
-    if objection := not_now(context) or objection_to_reopening(model, force=force):
+    if objection := request_blocker(context) or reopen_blocker(model, force=force):
         return refused(context, objection)
     if model.record.closure is None:
         return accepted(context, "nothing to do: the cluster is not closed")
@@ -58,7 +58,7 @@ def take_reopen(context: Context) -> Context:
     return accepted(decide(CLOSURE, context, ReopenOrdered()), said)
 
 
-def objection_to_closing(model: Model, now: float) -> str:
+def close_blocker(model: Model, now: float) -> str:
     """Why the cluster cannot be closed; "" if it can be, or is closed already."""
     if closed(model):
         return ""
@@ -69,7 +69,7 @@ def objection_to_closing(model: Model, now: float) -> str:
     return f"the cluster cannot be closed now: {problem}" if problem else ""
 
 
-def objection_to_reopening(model: Model, *, force: bool) -> str:
+def reopen_blocker(model: Model, *, force: bool) -> str:
     """Why the cluster cannot be reopened; "" if it can be."""
     if force or model.settings.change_log or not closed(model):
         return ""
@@ -106,7 +106,7 @@ def _of_the_target(model: Model) -> str:
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     """What `close` would do now."""
-    why_not = refused_in(model.phase, CloseAsked) or objection_to_closing(model, now)
+    why_not = phase_blocker(model.phase, CloseAsked) or close_blocker(model, now)
     closure, follower = model.record.closure, model.follower
     if why_not:
         return _nothing(why_not)
@@ -135,7 +135,7 @@ def _warnings(model: Model) -> list[str]:
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
     """What `reopen` would do now."""
-    why_not = refused_in(model.phase, ReopenAsked) or objection_to_reopening(model, force=force)
+    why_not = phase_blocker(model.phase, ReopenAsked) or reopen_blocker(model, force=force)
     if why_not or model.record.closure is None:
         return _nothing(why_not or "the cluster is not closed")
     mark = f"may stay: {MARK_STAYS}" if force else "is removed"

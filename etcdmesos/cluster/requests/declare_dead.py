@@ -12,7 +12,7 @@ from etcdmesos.cluster.observe.tasks import take_end
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.members import silent_for, statuses
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
@@ -24,7 +24,7 @@ from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import TimerFired
 
 
-def objection_to_declaring_dead(model: Model, now: float, names: Sequence[str]) -> str:
+def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> str:
     """Why the operator can't declare the members `names` dead; "" when he can."""
     if not names:
         return "name the members that are dead"
@@ -86,7 +86,7 @@ def dry_run_of_declaring_dead(model: Model, now: float, names: Sequence[str]) ->
 
     `lines` is for people; nothing is changed by asking.
     """
-    refused = objection_to_declaring_dead(model, now, names)
+    refused = declare_dead_blocker(model, now, names)
     lines = [_described(model, m, now) for m in model.record.members if m.name in names]
     outcome = f"nothing would be done: {refused}" if refused else _outcome(model, now, names)
     return {"refused": refused, "lines": [*lines, outcome]}
@@ -130,7 +130,7 @@ def _outcome(model: Model, now: float, names: Sequence[str]) -> str:
 def take_declare_dead(context: Context) -> Context:
     """Record that members are dead when Mesos can no longer tell."""
     names, model = event_of(context, e.DeclareDeadAsked).members, context.model
-    if objection := not_now(context) or objection_to_declaring_dead(model, context.now, names):
+    if objection := request_blocker(context) or declare_dead_blocker(model, context.now, names):
         return refused(context, objection)
     for member in model.record.members:
         if member.name in names:

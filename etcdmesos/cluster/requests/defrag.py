@@ -10,7 +10,7 @@ from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import mebibytes
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
 from etcdmesos.cluster.state.events import DefragAsked
@@ -21,21 +21,21 @@ def take_defrag(context: Context) -> Context:
     """Begin to free space in etcd."""
     model = context.model
     compacts = model.defrag is not None and not model.defrag.early
-    if compacts and not not_now(context) and (under_way := defrag.doing(model)) is not None:
+    if compacts and not request_blocker(context) and (under_way := defrag.doing(model)) is not None:
         return accepted(context, str(under_way))
-    if objection := not_now(context) or objection_to_defrag(model, context.now):
+    if objection := request_blocker(context) or defrag_blocker(model, context.now):
         return refused(context, objection)
     context = defrag.begin(context)
     return accepted(context, "compacting all history, then defragmenting the members one by one")
 
 
-def objection_to_defrag(model: Model, now: float) -> str:
+def defrag_blocker(model: Model, now: float) -> str:
     """Why the operator can't have space freed now; "" when he can."""
     if model.defrag is not None and model.defrag.under_way and model.defrag.early:
         return "not now: -auto-defrag is defragmenting members; try again when it has finished"
     if (under_way := doing(model)) is not None:
         return str(under_way)
-    if refused := refused_in(model.phase, DefragAsked):
+    if refused := phase_blocker(model.phase, DefragAsked):
         return refused
     if (why_not := gate.blocker(model, DefragmentMember(), now)) is not None:
         return f"not now: {why_not}; members do not answer during defragmentation"
@@ -44,7 +44,7 @@ def objection_to_defrag(model: Model, now: float) -> str:
 
 def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
     """What freeing space would do now; nothing is changed by asking."""
-    refused, state = objection_to_defrag(model, now), assess(model, now)
+    refused, state = defrag_blocker(model, now), assess(model, now)
     members = sorted(voters(model.record), key=lambda member: member.id == state.leader)
     lines = [
         "all history would be compacted: only the current value of each key is kept",

@@ -19,7 +19,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import place_of
@@ -32,7 +32,7 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 def take_move_in(context: Context) -> Context:
     """Have all members run here, which also takes back the way out."""
     outside = external_members(context.model.record)
-    if objection := not_now(context):
+    if objection := request_blocker(context):
         return refused(context, objection)
     if not outside and context.model.record.move is None:
         return accepted(context, "nothing to do: all members run on Mesos")
@@ -46,7 +46,7 @@ def take_move_in(context: Context) -> Context:
 def take_move_out(context: Context) -> Context:
     """Have members here leave for those outside, and let the operator start another one there."""
     text = event_of(context, MoveOutAsked).member
-    if objection := not_now(context) or objection_to_move_out(context.model, text):
+    if objection := request_blocker(context) or move_out_blocker(context.model, text):
         return refused(context, objection)
     context = decide(MOVE, context, OutwardOrdered())
     if not text:
@@ -60,7 +60,7 @@ def take_move_out(context: Context) -> Context:
 
 def dry_run_of_move_out(model: Model, text: str, now: float) -> dict[str, Any]:
     """What moving the cluster out would do; `lines` is for people."""
-    refused = refused_in(model.phase, MoveOutAsked) or objection_to_move_out(model, text)
+    refused = phase_blocker(model.phase, MoveOutAsked) or move_out_blocker(model, text)
     if refused:
         return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
     record = model.record
@@ -85,7 +85,7 @@ def dry_run_of_move_out(model: Model, text: str, now: float) -> dict[str, Any]:
     }
 
 
-def objection_to_move_out(model: Model, text: str) -> str:
+def move_out_blocker(model: Model, text: str) -> str:
     """Why the cluster can't be let go, to the member in `text` (NAME=PEER_URL) if there is one; ""
     when it can be."""
     record = model.record

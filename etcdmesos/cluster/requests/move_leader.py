@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.membership.leader_transfer import hand_over, objection_to_handover, successor
+from etcdmesos.cluster.membership.leader_transfer import (
+    hand_over,
+    leader_transfer_blocker,
+    successor,
+)
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.statemachine.context import event_of
@@ -13,7 +17,7 @@ from etcdmesos.statemachine.context import event_of
 def take_move_leader(context: Context) -> Context:
     """Transfer etcd's leadership to another member."""
     name, model = event_of(context, e.MoveLeaderAsked).member, context.model
-    if objection := not_now(context) or objection_to_handover(model, context.now, name):
+    if objection := request_blocker(context) or leader_transfer_blocker(model, context.now, name):
         return refused(context, objection)
     state = assess(model, context.now)
     member = model.record.member(name) or successor(model, state, context.now)

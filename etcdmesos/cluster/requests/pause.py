@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.pause import end_pause
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Pause
@@ -16,7 +16,7 @@ from etcdmesos.untrusted_text import cut
 def take_pause(context: Context) -> Context:
     """Record the pause, or another end for it; without a reason it keeps the one it has."""
     event, model = event_of(context, e.PauseAsked), context.model
-    if objection := not_now(context):
+    if objection := request_blocker(context):
         return refused(context, objection)
     if not model.record.served:
         return refused(context, "not now: the cluster has not served yet")
@@ -35,7 +35,7 @@ def take_pause(context: Context) -> Context:
 
 def take_resume(context: Context) -> Context:
     """End the pause, and continue an adoption that has stopped."""
-    if objection := not_now(context):
+    if objection := request_blocker(context):
         return refused(context, objection)
     was_stopped, context = stopped(context.model) is not None, forget_failures(context)
     if context.model.pause(context.now) is None:

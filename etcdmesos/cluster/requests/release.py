@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.events import ReleaseAsked
@@ -19,7 +19,7 @@ from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
 from etcdmesos.statemachine.context import event_of
 
 
-def objection_to_release(model: Model, names: Collection[str]) -> str:
+def release_blocker(model: Model, names: Collection[str]) -> str:
     """Why the data of `names` can't be released; "" if it can."""
     kept = kept_data_hosts(model)
     known = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
@@ -35,7 +35,7 @@ def objection_to_release(model: Model, names: Collection[str]) -> str:
 def take_release(context: Context) -> Context:
     """Save that the operator accepts the loss of this data, so that the gate lets it go."""
     names, record = event_of(context, ReleaseAsked).members, context.model.record
-    if objection := not_now(context) or objection_to_release(context.model, names):
+    if objection := request_blocker(context) or release_blocker(context.model, names):
         return refused(context, objection)
     context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
@@ -52,7 +52,7 @@ def take_release(context: Context) -> Context:
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
     """What the release of `names` would delete."""
-    if refused := objection_to_release(model, names):
+    if refused := release_blocker(model, names):
         return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
     return {"refused": "", "lines": [x for name in names for x in _deletion(model, name, now)]}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_OPERATOR
@@ -14,7 +14,7 @@ from etcdmesos.statemachine.context import event_of
 def take_replace(context: Context) -> Context:
     """Record that another member is to take the place of this one, or that it stays."""
     event, record = event_of(context, e.ReplaceAsked), context.model.record
-    if objection := not_now(context) or record.unknown(event.member):
+    if objection := request_blocker(context) or record.unknown(event.member):
         return refused(context, objection)
     member = record.member(event.member)
     assert member is not None

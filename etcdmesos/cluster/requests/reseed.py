@@ -22,7 +22,7 @@ from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import held_names, seed_of
 from etcdmesos.cluster.queries.revisions import highest_revision, raises_revisions
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
 from etcdmesos.cluster.reseed.stages import begin, overdue
 from etcdmesos.cluster.safety import gate
@@ -42,7 +42,7 @@ def take_reseed(context: Context) -> Context:
     unless quorum is lost.
     """
     member, model = event_of(context, e.ReseedAsked).member, context.model
-    if objection := not_now(context) or objection_to_reseed(model, context.now, member):
+    if objection := request_blocker(context) or reseed_request_blocker(model, context.now, member):
         return refused(context, objection)
     said = f"reseeding from {member or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
@@ -57,9 +57,9 @@ def take_reseed(context: Context) -> Context:
 ORDERED = "the operator requested it"
 
 
-def objection_to_reseed(model: Model, now: float, member: str) -> str:
+def reseed_request_blocker(model: Model, now: float, member: str) -> str:
     """Why the operator can't have the cluster reseeded; "" when he can."""
-    if refused := refused_in(model.phase, ReseedAsked):
+    if refused := phase_blocker(model.phase, ReseedAsked):
         return refused
     if member and (objection := _no_seed(model, member)):
         return objection
@@ -91,7 +91,7 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
     reach = frozenset(m.name for m in _reachable(model, now))
     safe = quorum_impossible(possible, ended, stopped | reach)
     others = [] if safe else list(may_still_serve(possible, ended, stopped | reach))
-    refused = objection_to_reseed(model, now, member)
+    refused = reseed_request_blocker(model, now, member)
     calculation = {
         "quorum_gone": quorum_gone(model, now),
         "known_dead": sorted(ended),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.replies import accepted, not_now, refused
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Step
@@ -10,7 +10,7 @@ from etcdmesos.cluster.state.settings import LARGEST
 from etcdmesos.statemachine.context import event_of
 
 
-def objection_to_resize(size: int) -> str:
+def resize_blocker(size: int) -> str:
     """Why the cluster can't be resized to `size`; "" when it can be."""
     if not 1 <= size <= LARGEST:
         return f"a cluster must have 1 to {LARGEST} members, not {size}"
@@ -20,7 +20,7 @@ def objection_to_resize(size: int) -> str:
 def take_resize(context: Context) -> Context:
     """Record the target size."""
     wanted, record = event_of(context, e.ResizeAsked).size, context.model.record
-    if objection := not_now(context) or objection_to_resize(wanted):
+    if objection := request_blocker(context) or resize_blocker(wanted):
         return refused(context, objection)
     if wanted == record.target_size:
         complete = [member.step for member in record.members] == [Step.VOTER] * wanted

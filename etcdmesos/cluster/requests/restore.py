@@ -28,9 +28,14 @@ from etcdmesos.cluster.queries.revisions import (
     raises_revisions,
     revision_of,
 )
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.restore import rollback
-from etcdmesos.cluster.restore.permission import known_backup, outside_the_log, source_of, unfit
+from etcdmesos.cluster.restore.permission import (
+    known_backup,
+    moment_blocker,
+    source_blocker,
+    source_of,
+)
 from etcdmesos.cluster.restore.rollback import external_members_blocker
 from etcdmesos.cluster.restore.starting import begin
 from etcdmesos.cluster.restore.users import users_warning
@@ -65,8 +70,8 @@ def dry_run_of_restore(
     without_leased: bool = False,
 ) -> dict[str, Any]:
     """What a restore from what `text` names would do; `lines` is for people."""
-    refused, steps = objection_to_restore(model), _steps_of_a_restore(model)
-    living = over_living and bool(refused_in(model.phase, RestoreAsked))
+    refused, steps = restore_request_blocker(model), _steps_of_a_restore(model)
+    living = over_living and bool(phase_blocker(model.phase, RestoreAsked))
     if living:
         refused, steps = rollback_blocker(model, now), _steps_of_rollback()
     if living or without_leased:
@@ -79,7 +84,9 @@ def dry_run_of_restore(
     except (BadUsage, NoSuchBackup, Unsound) as error:
         refused = refused or str(error)
         return {"refused": refused, "backup": None, "lines": [_nothing(refused)]}
-    refused = refused or unfit(model, source) or outside_the_log(model, source, now)
+    refused = refused or str(
+        source_blocker(model, source) or moment_blocker(model, source, now) or ""
+    )
     found = _of_the_source(model, source, backup, living=living)
     if warning := users_warning(model, source, backup):
         steps.append(warning)
@@ -170,7 +177,7 @@ def _steps_of_a_restore(model: Model) -> list[str]:
 
 def take_restore_asked(context: Context) -> Context:
     """Restore a lost cluster from the backup that the operator names."""
-    if objection := not_now(context) or objection_to_restore(context.model):
+    if objection := request_blocker(context) or restore_request_blocker(context.model):
         return refused(context, objection)
     source, older = _asked_for(context)
     if isinstance(source, str):
@@ -185,7 +192,7 @@ def take_restore_asked(context: Context) -> Context:
 def take_rollback_asked(context: Context) -> Context:
     """Prepare to set a living cluster back to the backup that the operator names."""
     model = context.model
-    if objection := not_now(context) or rollback_blocker(model, context.now):
+    if objection := request_blocker(context) or rollback_blocker(model, context.now):
         return refused(context, objection)
     if (order := model.restore_prepared()) is not None:
         return refused(context, f"the cluster is already being rolled back to {order.source}")
@@ -208,12 +215,13 @@ def _asked_for(context: Context) -> tuple[Source | str, bool]:
         )
     except BadUsage as error:
         return str(error), older
-    return unfit(model, source) or outside_the_log(model, source, context.now) or source, older
+    blocker = source_blocker(model, source) or moment_blocker(model, source, context.now)
+    return str(blocker or "") or source, older
 
 
-def objection_to_restore(model: Model) -> str:
+def restore_request_blocker(model: Model) -> str:
     """Why the operator can't have a backup restored now; "" when he can."""
-    if refused := refused_in(model.phase, RestoreAsked):
+    if refused := phase_blocker(model.phase, RestoreAsked):
         return refused
     expected = model.record.origin is Origin.BACKUP or model.record.unended_backups
     if model.phase == "bootstrapping" and not expected:
@@ -225,12 +233,12 @@ def objection_to_restore(model: Model) -> str:
 
 def rollback_blocker(model: Model, now: float) -> str:
     """Why the operator can't have this living cluster set back now; "" when he can."""
-    if refusal := refused_in(model.phase, RestoreAsked, "over_living"):
+    if refusal := phase_blocker(model.phase, RestoreAsked, "over_living"):
         return refusal
     if (reason := restore_blocker(model)) is not None:
         return str(reason)
     if unstoppable := external_members_blocker(model):
-        return unstoppable
+        return str(unstoppable)
     if not raises_revisions(model):
         return (
             "the restore tool cannot bump revisions, so clients would not notice the restore: use "

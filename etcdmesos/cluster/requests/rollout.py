@@ -13,18 +13,18 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.membership.expiry import certificate_blocker
-from etcdmesos.cluster.replies import accepted, not_now, refused, refused_in
-from etcdmesos.cluster.rollout.running import (
-    UP_TO_DATE,
-    end,
-    objection_to_rollout,
-    outdated,
-    take_back,
-)
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
 from etcdmesos.cluster.rollout.running import (
     begin as begin_rollout,
 )
-from etcdmesos.cluster.rollout.undo import UNDONE, objection_to_undo
+from etcdmesos.cluster.rollout.running import (
+    end,
+    outdated,
+    rollout_blocker,
+    take_back,
+)
+from etcdmesos.cluster.rollout.undo import UNDONE, undo_blocker
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RollingUpdate
@@ -41,7 +41,7 @@ def take_rollout(context: Context) -> Context:
     """Start, pause, resume, stop or undo the rollout."""
     event, rollout = event_of(context, RolloutAsked), context.model.record.rollout
     action = event.action
-    if objection := not_now(context):
+    if objection := request_blocker(context):
         return refused(context, objection)
     if action not in ACTIONS:
         return refused(context, f"'{action:.80}' must be one of {', '.join(ACTIONS)}")
@@ -82,10 +82,10 @@ def _start(context: Context, *, without_backup: bool) -> Context:
             context = context.update_record(rollout=evolve(rollout, without_backup=True))
             return accepted(context, f"continuing to update {names}, even if backups fail")
         return accepted(context, f"already updating {names}")
-    if objection := objection_to_rollout(model):
-        if objection == UP_TO_DATE:
-            return accepted(end(context), f"nothing to do: {objection}")
-        return refused(context, objection)
+    if blocker := rollout_blocker(model):
+        if blocker.code is Code.UP_TO_DATE:
+            return accepted(end(context), f"nothing to do: {blocker}")
+        return refused(context, blocker)
     if model.backups.failures and not without_backup:
         failed = trouble(model)
         return refused(
@@ -101,7 +101,7 @@ def _undo(context: Context) -> Context:
     if rollout is not None and rollout.undone and rollout.stopped in ("", UNDONE):
         over = "has been undone" if rollout.stopped else "is already being undone"
         return accepted(context, f"the rollout {over}")
-    if objection := objection_to_undo(context.model):
+    if objection := undo_blocker(context.model):
         return refused(context, objection)
     context = take_back(context)
     names = ", ".join(outdated(context.model)) or "no member"
@@ -113,7 +113,7 @@ def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
     under_way = model.record.rollout is not None and not model.record.rollout.stopped
     lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated(model).items()]
     lines += [str(reason) for reason in of_the_rollout(model, now)]
-    refused = refused_in(model.phase, RolloutAsked) or objection_to_rollout(model)
+    refused = phase_blocker(model.phase, RolloutAsked) or str(rollout_blocker(model) or "")
     refused = "a rollout is already in progress" if under_way else refused
     if refused and not under_way:
         lines.append(f"nothing would be done: {refused}")

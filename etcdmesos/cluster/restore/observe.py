@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import MISSING, NEEDS_KEY
+from etcdmesos.backups.manifest import MissingBackup, NoKey
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.reason import Code, Reason
@@ -89,14 +89,15 @@ def _to_fetch(context: Context) -> RestorePoint | None:
 def take_restore_outcome(context: Context, command: c.Command) -> Context:
     """Note that a command about the backup failed."""
     reason = getattr(context.event, "reason", "")
+    error_type = getattr(context.event, "error_type", Exception)
     choosing = _at(context, RestoreStage.CHOOSING)
     if isinstance(command, c.CheckBackup) and _prepared(context, command.source):
         return rollback.give_up(context, f"the backup could not be checked: {reason}")
     if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
-        if choosing.by_operator and NEEDS_KEY in reason:
+        if choosing.by_operator and issubclass(error_type, NoKey):
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
             return decide(RESTORE, context, d.BackupMissing(why=reason))
-        if choosing.by_operator and MISSING in reason:
+        if choosing.by_operator and issubclass(error_type, MissingBackup):
             why = str(Reason(Code.BACKUPS_MISSING, said=reason))
             return decide(RESTORE, context, d.BackupMissing(why=why))
         return again(context, choosing, reason)

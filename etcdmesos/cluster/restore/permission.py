@@ -20,6 +20,7 @@ from etcdmesos.cluster.backups.survey import unlisted_logs
 from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.revisions import highest_revision
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.target_notes import notes_of
@@ -88,28 +89,33 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
     return plan_restore(repository, request).base
 
 
-def unfit(model: Model, source: Source) -> str:
-    """Why members can't restore the backup named by `source`; "" if they can, or it is not
-    known."""
+def source_blocker(model: Model, source: Source) -> Reason | None:
+    """Return why members cannot restore the backup that `source` names.
+
+    The result is None if they can, or if the backup is not known yet.
+    """
     try:
         backup = known_backup(model, source)
     except (NoSuchBackup, Unsound):
-        return ""
+        return None
     if backup is None or source.at is not None:
-        return ""
-    return str(backup_blocker(model, backup.name, backup.size, backup.etcd_version) or "")
+        return None
+    return backup_blocker(model, backup.name, backup.size, backup.etcd_version)
 
 
-def outside_the_log(model: Model, source: Source, now: float) -> str:
-    """Why the moment of `source` cannot be restored; "" if it can, or only the target can tell."""
+def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
+    """Return why the moment of `source` cannot be restored.
+
+    The result is None if it can be, or if only the backup target can tell.
+    """
     at, follower, found = source.at, model.follower, restorable(model)
     if at is None or not source.own or not found or unlisted_logs(model):
-        return ""
+        return None
     catalogue, origin = model.backups.catalogue, origin_of(model.record.framework_id)
     if catalogue and any(
         line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
     ):
-        return ""  # the follower does not list the logs of earlier installations
+        return None  # the follower does not list the logs of earlier installations
     # A cluster that answers has moved on since the follower last looked.
     tail, live = follower.tail, follower.situation.member is not None
     runs = [run for runs in follower.logs.values() for run in runs]
@@ -121,7 +127,7 @@ def outside_the_log(model: Model, source: Source, now: float) -> str:
         ends = [found[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
         end = max(*ends, model.unix_time(now)) + CLOCK_SKEW if live else max(ends)
         possible = not at.time or min(one.since for one in found) <= at.time <= end
-    return "" if possible else f"{at} cannot be restored: {described(found)}"
+    return None if possible else refusal(f"{at} cannot be restored: {described(found)}")
 
 
 CLOCK_SKEW = 5.0

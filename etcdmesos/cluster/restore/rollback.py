@@ -17,7 +17,7 @@ from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
-from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.restore.permission import expected_backup, failure_of, origin_wanted
 from etcdmesos.cluster.safety import gate
@@ -30,13 +30,13 @@ from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint, Rollba
 from etcdmesos.statemachine.context import SOON
 
 
-def external_members_blocker(model: Model) -> str:
-    """Why not all members can be stopped; "" when they can be."""
-    outside = ", ".join(member.name for member in external_members(model.record))
-    return (
-        f"the scheduler cannot stop external members ({outside}): first run etcd-mesos-ctl move-in"
-        if outside
-        else ""
+def external_members_blocker(model: Model) -> Reason | None:
+    """Return why the scheduler cannot stop every member, or None."""
+    names = ", ".join(member.name for member in external_members(model.record))
+    if not names:
+        return None
+    return refusal(
+        f"the scheduler cannot stop external members ({names}): first run etcd-mesos-ctl move-in"
     )
 
 
@@ -62,7 +62,7 @@ def plan_rollback(context: Context) -> Context:
     if model.quorum_watch is not None or now - order.seen_at > model.settings.watch_gap:
         return give_up(context, "more urgent work interrupted it")
     if unstoppable := external_members_blocker(model):
-        return give_up(context, unstoppable)
+        return give_up(context, str(unstoppable))
     order = evolve(order, seen_at=now)
     context = context.update(rollback=order).wake_by(now + model.settings.watch_gap / 2)
     if order.point is None:

@@ -15,7 +15,7 @@ from attrs import evolve
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
 from etcdmesos.cluster.backups.before_changes import ask_for_backup, backed_up, wait_for_backup
 from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.planned_restart import in_turn, objection_to_restart
+from etcdmesos.cluster.membership.planned_restart import in_turn, planned_restart_blocker
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
@@ -24,14 +24,14 @@ from etcdmesos.cluster.queries.launch_config import (
     needs_replacement,
 )
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.reason import Code, Reason, of_an_end, sentence
+from etcdmesos.cluster.reason import Code, Reason, of_an_end, refusal, sentence
 from etcdmesos.cluster.rollout.undo import (
     OTHER_FLAGS,
     UNDONE,
     by_flags,
     follow,
     goal_of,
-    objection_to_undo,
+    undo_blocker,
     usual,
 )
 from etcdmesos.cluster.state.model import Context, Model
@@ -60,16 +60,13 @@ def outdated(model: Model) -> dict[str, tuple[str, ...]]:
     return {name: changes for name, changes in found.items() if changes}
 
 
-UP_TO_DATE = "no member differs from the current flags"
-
-
-def objection_to_rollout(model: Model) -> str:
-    """Why no rollout begins; "" when one can."""
+def rollout_blocker(model: Model) -> Reason | None:
+    """Return why no rollout can begin, or None."""
     if model.settings.rolling_update is RollingUpdate.OFF:
-        return "this scheduler was started with -rolling-update=off"
+        return refusal("this scheduler was started with -rolling-update=off")
     if (reason := launch_blocker(by_flags(model))) is not None:
-        return str(reason)
-    return "" if outdated(model) else UP_TO_DATE
+        return reason
+    return None if outdated(model) else Reason(Code.UP_TO_DATE)
 
 
 def begin(context: Context, *, without_backup: bool = False) -> Context:
@@ -193,7 +190,7 @@ def _mark(context: Context, member: Member) -> Context:
     """
     model = context.model
     wanted = current_launch_config(model.record, model.settings)
-    elsewhere = needs_replacement(model, member, wanted) or objection_to_restart(
+    elsewhere = needs_replacement(model, member, wanted) or planned_restart_blocker(
         model.record, member
     )
     if elsewhere:
@@ -219,7 +216,7 @@ def _trouble(model: Model) -> str:
     the rollout being undone can't be.  "" when all is well."""
     rollout = model.record.rollout
     if rollout is not None and rollout.undone:
-        return objection_to_undo(model)
+        return str(undo_blocker(model) or "")
     if model.attempts.failures >= TRIES and model.attempts.last_failure:
         return sentence([model.attempts.last_failure[0]])
     for member in model.record.members:
@@ -240,4 +237,4 @@ def _begin_by_itself(context: Context) -> Context:
         wanted = goal_of(model.record, model.flags or model.settings)
         if not rollout.stopped or rollout.goal == wanted:
             return context
-    return context if objection_to_rollout(model) else begin(context)
+    return context if rollout_blocker(model) else begin(context)

@@ -18,7 +18,7 @@ from etcdmesos.cluster.queries.launch_config import (
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
-from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
@@ -43,33 +43,34 @@ def usual(record: Record) -> Mapping[str, str]:
     return dict(counts.most_common(1)[0][0]) if counts else {}
 
 
-def objection_to_undo(model: Model) -> str:
-    """Why the rollout on record cannot be undone; "" when it can be."""
+def undo_blocker(model: Model) -> Reason | None:
+    """Return why the rollout in the record cannot be undone, or None."""
     rollout = model.record.rollout
     if rollout is None:
-        return (
+        return refusal(
             "there is no rollout: to undo a completed rollout, start the schedulers with the "
             "previous flags, then start a rollout"
         )
     flags, had = model.flags or model.settings, rollout.former
     if not had:
-        return "the members' settings before this rollout are unknown"
+        return refusal("the members' settings before this rollout are unknown")
     now = current_launch_config(model.record, flags)
     if changed := [name for name in BY_FLAGS if had.get(name, "") != now[name]]:
-        return f"{' and '.join(changed)} can only be rolled back with the schedulers' flags"
+        names = " and ".join(changed)
+        return refusal(f"{names} can only be rolled back with the schedulers' flags")
     if (artifacts := _former_programs(flags, had)) is None:
-        return (
+        return refusal(
             f"this scheduler has not kept etcd {had['etcd']} and executor {had['executor']} "
             "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
     former = _former_settings(model.record, flags, had, artifacts)
     reason = launch_blocker(evolve(model, settings=former))
     if reason is not None and reason.code is Code.ETCD_TOO_OLD:
-        return (
+        return refusal(
             "all members have the new etcd, so the cluster has switched to version "
             f"{reason.about['version']}: etcd {artifacts.etcd_version} can no longer join it"
         )
-    return str(reason or "")
+    return reason
 
 
 def follow(context: Context) -> Context:
@@ -95,7 +96,7 @@ def _leads_back(model: Model) -> bool:
     if rollout is None or not rollout.stopped:
         return rollout is not None and rollout.undone
     flags = model.flags or model.settings
-    return rollout.goal == goal_of(model.record, flags) and not objection_to_undo(model)
+    return rollout.goal == goal_of(model.record, flags) and not undo_blocker(model)
 
 
 def goal_of(record: Record, settings: Settings) -> str:

@@ -75,6 +75,12 @@ class BackupRun:
     """What the member and a majority reported just before."""
     manifest: Manifest | None = None
     """What is known of the snapshot, once all of it was sent."""
+    requests: frozenset[int] = frozenset()
+    """The view's `requests` when this backup began.  Its snapshot may be older than later ones."""
+    reason: str = ""
+    """The view's `reason` when this backup began."""
+    before_restore: bool = False
+    """The view's `before_restore` when this backup began."""
 
     @property
     def of_leftover(self) -> bool:
@@ -103,6 +109,8 @@ class BackupView:
     """Why the next complete backup was requested; "" if it was not."""
     before_restore: bool = False
     """The next complete backup was requested for a restore of some keys."""
+    requests: frozenset[int] = frozenset()
+    """The numbers of the operators' requests that are waiting for a backup to end."""
     refused_at: float | None = None
     """When etcd refused the token of the last backup; the next one waits for a new token."""
     survivor: Survivor | None = None

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.certificates import objection_to_certificate
+from etcdmesos.cluster.certificates import certificate_request_blocker
 from etcdmesos.cluster.health.availability import returning
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
@@ -107,8 +107,8 @@ def history_of(
 
 def _refused(event: Event, before: Model) -> Iterator[HistoryEntry]:
     """That an executor asked for a certificate that is not its own."""
-    if text := objection_to_certificate(event, before):
-        yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)
+    if blocker := certificate_request_blocker(event, before):
+        yield HistoryEntry(kind=HistoryKind.FAILURE, text=str(blocker), warning=True)
 
 
 def _of_volumes(before: Model, after: Model) -> Iterator[HistoryEntry]:

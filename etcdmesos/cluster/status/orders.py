@@ -189,6 +189,8 @@ def _backed_up(order: Order, before: Model, after: Model, _now: float) -> End | 
     if _taken_over(order, after):
         return _NOT_KNOWN
     was, view = before.backups, after.backups
+    if int(order.id.partition(".")[2]) in view.requests:
+        return None
     if view.taken > was.taken and view.last is not None:
         return f"{view.last.name} is complete", False
     return (f"it failed: {view.failure}", True) if view.failed > was.failed else None

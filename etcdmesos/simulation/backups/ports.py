@@ -155,7 +155,7 @@ class _TargetPort:
             raise
         except EtcdMesosError as error:
             self._process.world.observer.log.disturbed()
-            event = CommandFailed(command=command, reason=str(error))
+            event = CommandFailed(command=command, reason=str(error), error_type=type(error))
         self._clock.call_after(self._seconds(*_TALKING), self._answered, event)
 
     def _answered(self, event: Event) -> None:

@@ -12,7 +12,7 @@ from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.requests.restore import objection_to_restore
+from etcdmesos.cluster.requests.restore import restore_request_blocker
 from etcdmesos.cluster.restore.backup_choice import chosen
 from etcdmesos.cluster.restore.permission import known_backup
 from etcdmesos.cluster.restore.rollback import stop_members
@@ -66,7 +66,7 @@ def restores_though_members_live() -> Cores:
     def act(context: Context) -> Context:
         event, model = context.event, context.model
         ours = isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
-        if not ours or not objection_to_restore(model):
+        if not ours or not restore_request_blocker(model):
             return ACTIONS["take_restore_asked"](context)
         return begin(context, Source(), "the operator ordered it", older=False, by_operator=True)
 
