@@ -1,6 +1,7 @@
-"""When a backup is taken, of which member, and what happens to it.  Pure.
+"""These planners take, check and delete backups, and run the follower of the change log.
 
-`schedule` plans, also before a member is removed; `retention` deletes old ones; and `observe` takes
-in answers and requests.  Nothing of this is saved: the backups at the target are what counts, and
-another scheduler reads their list.
+`schedule.py` takes backups, `observe.py` handles the replies, and `retention.py` deletes old
+backups.  `checks.py` and `drills.py` test that they can be restored.  A backup in progress is not
+saved in the record.  Only the backups at the target count, and a new scheduler reads their list,
+which is called the catalogue.
 """

@@ -1,4 +1,9 @@
-"""TODO."""
+"""This module requests a backup before a rollout step, or before a live member is removed.
+
+Only a rollout depends on that backup, because a rollout can wait.  A removal waits for a short
+time, because the member may have the last good disk, and only if a backup is likely to succeed.  A
+reseed does not wait: see `survivor.py`.
+"""
 
 from __future__ import annotations
 
@@ -13,41 +18,46 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 
 FRESH = 600.0
-"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old."""
+"""A removal or a rollout step needs no new backup if the newest is at most this many seconds
+old."""
 
 
-PATIENCE = 60.0
-"""Seconds that a removal waits for a backup (etcd-operator: one minute)."""
+REMOVAL_WAIT_SECONDS = 60.0
+"""A removal waits at most this long for a backup, as it does in etcd-operator."""
 
 
 def wait_for_backup(
     context: Context, member: Member, state: Assessment, reason: str = purpose.BEFORE_REMOVAL
 ) -> tuple[Context, bool]:
-    """Whether the removal of `member`, which may be alive, has to wait for a backup; if so, one is
-    requested."""
+    """Request a backup before `member` is removed or restarted, and return whether to wait.
+
+    There is no wait if a recent backup exists, if a backup is unlikely to succeed, or after the
+    timeout.
+    """
     model, view = context.model, context.model.backups
-    if not _to_be_had(model, state, context.now) or _is_fresh(model, context.now):
+    if not _backup_is_likely(model, state, context.now) or _has_recent_backup(model, context.now):
         return context, False
     if view.preceding is None or view.preceding[0] != member.name:
         view = evolve(view, preceding=(member.name, context.now), asked=True, reason=reason)
         context = context.update(backups=view)
     assert view.preceding is not None
-    until = view.preceding[1] + PATIENCE
-    return (context, False) if context.now >= until else (context.wake_by(until), True)
+    deadline = view.preceding[1] + REMOVAL_WAIT_SECONDS
+    return (context, False) if context.now >= deadline else (context.wake_by(deadline), True)
 
 
 def backed_up(model: Model, now: float) -> bool:
-    """Whether a healthy member may be stopped: there is a recent backup, or none are taken."""
+    """Return whether a recent backup exists or backups are off, so that a member may be stopped."""
     view = model.backups
-    if model.settings.backups is None or _is_fresh(model, now):
+    if model.settings.backups is None or _has_recent_backup(model, now):
         return True
-    # One that took longer than FRESH counts from its end, or a rollout would wait for ever.
-    ours = view.last is not None and view.last.cluster_id == model.record.cluster_id
-    return ours and view.last_ended is not None and now - view.last_ended <= FRESH
+    # A slow backup is already too old when it completes.  Count its age from its completion, or a
+    # rollout would wait forever.
+    of_this_cluster = view.last is not None and view.last.cluster_id == model.record.cluster_id
+    return of_this_cluster and view.last_ended is not None and now - view.last_ended <= FRESH
 
 
 def ask_for_backup(context: Context, reason: str) -> Context:
-    """Have one taken soon; after a failure that happens by itself."""
+    """Request a backup, unless one is already requested, in progress, or waiting for a retry."""
     view = context.model.backups
     if view.asked or view.failures or (view.run is not None and not view.run.of_leftover):
         return context
@@ -55,35 +65,34 @@ def ask_for_backup(context: Context, reason: str) -> Context:
 
 
 def backup_awaited(model: Model, now: float) -> Reason | None:
-    """The reason that says that a removal waits for a backup; None if none does."""
-    waiting = model.backups.preceding
-    if waiting is None or now >= waiting[1] + PATIENCE:
+    """Return a reason if a member's removal is waiting for a backup, or else None."""
+    awaited = model.backups.preceding
+    if awaited is None or now >= awaited[1] + REMOVAL_WAIT_SECONDS:
         return None
-    return Reason(Code.WAITING_FOR_BACKUP, member=waiting[0])
+    return Reason(Code.WAITING_FOR_BACKUP, member=awaited[0])
 
 
 def wait_no_more(context: Context) -> Context:
-    """Note that no removal is due, so that the next one waits again."""
+    """Forget the removal that waited for a backup, so that the next removal waits again."""
     view = context.model.backups
     return (
         context if view.preceding is None else context.update(backups=evolve(view, preceding=None))
     )
 
 
-def _to_be_had(model: Model, state: Assessment, now: float) -> bool:
-    """Whether a backup can be expected: the target answers, the last one did not fail, and a member
-    can give one."""
+def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
+    """Return whether the target is readable, the last backup did not fail, and a member is fit."""
     view = model.backups
-    answers = model.settings.backups is not None and view.catalogue is not None
-    return answers and not view.failures and chosen(model, state, now) is not None
+    target_readable = model.settings.backups is not None and view.catalogue is not None
+    return target_readable and not view.failures and chosen(model, state, now) is not None
 
 
-def _is_fresh(model: Model, now: float) -> bool:
-    """Whether there is a recent backup of this cluster."""
+def _has_recent_backup(model: Model, now: float) -> bool:
+    """Return whether a backup of this cluster began at most `FRESH` seconds ago."""
     view, cluster_id = model.backups, model.record.cluster_id
-    begun = view.last_begun
-    if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
-        return now - begun <= FRESH
-    made = next(iter(current_backups(model)), None)
-    # Its time is from another host's clock: one far in the future is not trusted.
-    return made is not None and abs(model.unix_time(now) - made.taken_at) <= FRESH
+    started_at = view.last_begun
+    if view.last is not None and view.last.cluster_id == cluster_id and started_at is not None:
+        return now - started_at <= FRESH
+    newest = next(iter(current_backups(model)), None)
+    # Its time may come from another host's clock, so do not trust a time far in the future.
+    return newest is not None and abs(model.unix_time(now) - newest.taken_at) <= FRESH

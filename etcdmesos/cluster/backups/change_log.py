@@ -1,4 +1,8 @@
-"""Runs the follower of the change log: tells it about the cluster, and passes its commands on."""
+"""This planner runs the change log's follower, which reads etcd's changes and stores them.
+
+The follower is a state machine of its own, in `etcdmesos/change_log/`.  This file tells it about
+the cluster, and passes on its commands and their outcomes.
+"""
 
 from __future__ import annotations
 
@@ -24,40 +28,47 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
 
 
 def plan_change_log(context: Context) -> Context:
-    """Tell the follower how things stand, and let it ask for what is due.  It goes on without
-    ZooKeeper and Mesos, as segments that two schedulers store do no harm."""
+    """Update the follower's view of the cluster, and send the commands that are due.
+
+    This continues without ZooKeeper and Mesos, because it does no harm if two schedulers store
+    segments.
+    """
     model = context.model
     if not model.settings.change_log or not (model.store.loaded or model.follower.cluster_id):
         return context
     if model.phase == "recovering" and model.record.served:
         context = plan_look(context)
-    return plan_marks(_plan_hash(_plan_follower(context)))
+    return plan_marks(_plan_saving_hash(_plan_follower(context)))
 
 
 def _plan_follower(context: Context) -> Context:
+    """Run a step of the follower if the cluster has changed, or if the follower's timer is due."""
     model = context.model
-    situation, wake_at = _situation(model, context.now), model.follower_wakes_at
+    situation, wake_at = _situation_for_follower(model, context.now), model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=changed(model.follower, {"situation": situation}))
     elif wake_at is None or context.now < wake_at:
         return context if wake_at is None else context.wake_by(wake_at)
-    return _step(context, TimerFired())
+    return _step_follower(context, TimerFired())
 
 
-def _plan_hash(context: Context) -> Context:
-    """Store the majority's last hash.  That of a single member is no evidence against the log."""
+def _plan_saving_hash(context: Context) -> Context:
+    """Store the hash on which a majority last agreed in the change log.
+
+    The hash of a single member is not stored, because it could not prove that the log is wrong.
+    """
     model, view, base = context.model, context.model.comparison, context.model.follower.base
     agreed = view.last.agreed if len(view.last.agreeing) > 1 else None
     if base is None or agreed is None or agreed == view.stored or not model.in_charge:
         return context
-    newer = base.cluster_id == view.cluster_id and agreed.revision > base.revision
-    if not newer or model.follower.store_failure or model.under_way(SaveHash):
+    follows_base = base.cluster_id == view.cluster_id and agreed.revision > base.revision
+    if not follows_base or model.follower.store_failure or model.under_way(SaveHash):
         return context
     return context.ask(SaveHash(backup=base.name, agreed=agreed))
 
 
 def take_hash_outcome(context: Context, command: Command) -> Context:
-    """Note that a hash is stored."""
+    """Remember that a hash was stored in the change log, if the command succeeded."""
     assert isinstance(command, SaveHash)
     if not isinstance(context.event, CommandDone):
         return context
@@ -65,15 +76,16 @@ def take_hash_outcome(context: Context, command: Command) -> Context:
 
 
 def tell_follower(context: Context, _command: Command | None = None) -> Context:
-    """Pass on how one of the follower's commands ended."""
+    """Pass the current event, the outcome of one of the follower's commands, to the follower."""
     if not context.model.follower.cluster_id:
         return context
-    situation = _situation(context.model, context.now)
+    situation = _situation_for_follower(context.model, context.now)
     context = context.update(follower=changed(context.model.follower, {"situation": situation}))
-    return _note_caught_up(_step(context, context.event))
+    return _note_caught_up(_step_follower(context, context.event))
 
 
 def _note_caught_up(context: Context) -> Context:
+    """Remember the epoch and the cluster once the follower has caught up with a serving member."""
     model, follower = context.model, context.model.follower
     tail, member = follower.tail, follower.situation.member
     if tail is None or member is None or not (follower.situation.serving and model.in_charge):
@@ -83,60 +95,73 @@ def _note_caught_up(context: Context) -> Context:
     return context.update(followed=(model.record.epoch, follower.cluster_id))
 
 
-def _step(context: Context, event: Event) -> Context:
+def _step_follower(context: Context, event: Event) -> Context:
+    """Run one step of the follower, and emit its commands.
+
+    A request for a backup is handled here, and is reported to the follower as done.
+    """
     step = controller().step(context.model.follower, event, context.now)
     context = context.update(follower=step.model, follower_wakes_at=step.wake_at)
-    context = context.emit(*(one for one in step.commands if not isinstance(one, RequestBackup)))
+    context = context.emit(
+        *(command for command in step.commands if not isinstance(command, RequestBackup))
+    )
     if step.model.phase == "discarding":
         context = context.update(followed=None)
     if RequestBackup() in step.commands:
-        return _step(ask_for_backup(context, FOR_CHANGE_LOG), CommandDone(command=RequestBackup()))
+        return _step_follower(
+            ask_for_backup(context, FOR_CHANGE_LOG), CommandDone(command=RequestBackup())
+        )
     return context if step.wake_at is None else context.wake_by(step.wake_at)
 
 
-def _situation(model: Model, now: float) -> Situation:
-    newest, state, view = base_backups(model), assess(model, now), model.backups
+def _situation_for_follower(model: Model, now: float) -> Situation:
+    """Return the facts about the cluster and its backups that the follower needs."""
+    newest_first, state, view = base_backups(model), assess(model, now), model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
         interval=model.settings.change_log,
         cluster_id=model.record.cluster_id,
-        member=_watched(model, state.leader),
+        member=_member_to_watch(model, state.leader),
         serving=state.serving,
         public_keys=in_force(model).public_keys,
         suspect=suspect,
-        base=None if suspect else next(newest, None),
-        previous=None if suspect else next(newest, None),
+        base=None if suspect else next(newest_first, None),
+        previous=None if suspect else next(newest_first, None),
         backing_up=view.asked or view.run is not None or view.failures > 0,
         closed_at=0 if model.record.closure is None else model.record.closure.closed_at,
     )
 
 
-def _watched(model: Model, leader: str) -> Watched | None:
-    """The leader, which has every write first; without one, the member with the newest revision."""
+def _member_to_watch(model: Model, leader: str) -> Watched | None:
+    """Return the member whose changes the follower should watch, or None if no voter responds.
 
-    def answers(member: Member) -> bool:
+    Prefer a member that is not suspected of corruption.  Among those, prefer the leader, which has
+    every write first, and then the newest revision.
+    """
+
+    def is_responding_voter(member: Member) -> bool:
         view = model.view(member.name)
         if view.latest is None or view.failing_since is not None or view.latest.learner:
             return False
         return view.latest.cluster_id == model.record.cluster_id and not model.ended(member)
 
-    def merits(member: Member) -> tuple[bool, bool, int]:
+    def preference(member: Member) -> tuple[bool, bool, int]:
         return not suspected(model, member), member.id == leader, revision_of(model, member)
 
     intact = (member for member in model.record.members if not member.corrupt)
-    best = max(filter(answers, intact), key=merits, default=None)
+    best = max(filter(is_responding_voter, intact), key=preference, default=None)
     if best is None:
         return None
     return Watched(name=best.name, revision=revision_of(model, best), **best.reached)
 
 
 def restorable(model: Model) -> tuple[Window, ...]:
-    """The windows of this framework's backups, oldest first."""
+    """Return the windows of time to which this framework's backups can restore, oldest first."""
     follower = model.follower
     return tuple(
-        evolve(one, until=max(one.until, follower.complete_until))
-        if (one.cluster_id, one.last) == (follower.cluster_id, follower.end)
-        else one
+        evolve(window, until=max(window.until, follower.complete_until))
+        if (window.cluster_id, window.last) == (follower.cluster_id, follower.end)
+        else window
         for cluster_id, older in older_logs(model).items()
-        for one in older.windows(open_log(model, cluster_id))
+        for window in older.windows(open_log(model, cluster_id))
     )

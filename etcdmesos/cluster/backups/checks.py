@@ -1,4 +1,8 @@
-"""Checks once a minute that the newest moment can be restored, and requests a backup if not."""
+"""This planner checks once a minute that the cluster's latest state can be restored.
+
+Files can disappear from the backup target after they were verified.  If a check finds a fault that
+a new backup would repair, it requests one.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +36,16 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.statemachine.context import event_of
 
-EVERY, RETRY = 60.0, 15.0
+CHECK_INTERVAL_SECONDS, RETRY_SECONDS = 60.0, 15.0
 """Seconds until the next check, and the same if the target has failed."""
-REPORTED_FAILURES = 3
-REPAIRS = 2
-"""If so many backups in a row have not helped, no more are requested."""
+REPORT_AFTER_FAILURES = 3
+"""The operator is told after this many checks in a row could not be run."""
+MAX_REPAIR_BACKUPS = 2
+"""No more backups are requested after this many in a row have not repaired a fault."""
 
 
 def plan_checks(context: Context) -> Context:
-    """Begin the check that is due."""
+    """Start a check of the newest backup and of one older backup, if a check is due."""
     model, follower = context.model, context.model.follower
     if model.backups.catalogue is None:
         return context
@@ -59,36 +64,45 @@ def plan_checks(context: Context) -> Context:
         public_keys=in_force(model).public_keys,
         stored=follower.run if follower.base == newest else None,
     )
-    return _note(context, outdated=False).ask(check)
+    return _update_checks(context, outdated=False).ask(check)
 
 
 def _must_wait(model: Model, now: float) -> bool:
+    """Return whether a check must wait, because the target is in use or the cluster is down.
+
+    It also waits until suspect segments of the change log are marked.
+    """
     busy = model.under_way(CheckRestorable, ListLogs, ReadCatalogue, DeleteBackup)
     opening = model.follower.under_way(OpenLog)
     return bool(busy or opening or model.record.suspect_logs) or not assess(model, now).serving
 
 
 def take_restorable(context: Context) -> Context:
-    """Believe the target, unless this scheduler has changed it meanwhile."""
+    """Apply the result of a check, unless this scheduler has changed the target since it began."""
     event, check, model = event_of(context, RestorableChecked), context.ended, context.model
-    known = model.backups.catalogue
-    if not isinstance(check, CheckRestorable) or known is None or model.checks.outdated:
+    known_catalogue = model.backups.catalogue
+    if not isinstance(check, CheckRestorable) or known_catalogue is None or model.checks.outdated:
         return context
-    context = _with_logs(context, check, event)
-    if evolve(event.catalogue, read_at=known.read_at) != known:
+    context = _update_follower_logs(context, check, event)
+    if evolve(event.catalogue, read_at=known_catalogue.read_at) != known_catalogue:
         context = note_catalogue(context, event.catalogue)
-    context = _note(context, due_at=context.now + EVERY, turn=model.checks.turn + 1, failures=0)
+    context = _update_checks(
+        context, due_at=context.now + CHECK_INTERVAL_SECONDS, turn=model.checks.turn + 1, failures=0
+    )
     if context.model.checks.lost:
         return context
-    fault = event.fault or _unfit(context.model, context.now)
+    fault = event.fault or _launch_fault(context.model, context.now)
     if fault:
-        return _report(context, fault)
+        return _report_fault(context, fault)
     if not target_has_protections(context.model):
         context = ask_for_backup(context, FOR_PROTECTIONS)
-    return _note(context, fault="", repairs=0)
+    return _update_checks(context, fault="", repairs=0)
 
 
-def _with_logs(context: Context, check: CheckRestorable, event: RestorableChecked) -> Context:
+def _update_follower_logs(
+    context: Context, check: CheckRestorable, event: RestorableChecked
+) -> Context:
+    """Tell the change log's follower which segments the check found, and which are lost."""
     follower, base = context.model.follower, context.model.follower.base
     if any(follower.older.get(name, runs) != runs for name, runs in event.logs.items()):
         follower = follower.without_older(follower.older)  # other folders may have changed, too
@@ -99,72 +113,81 @@ def _with_logs(context: Context, check: CheckRestorable, event: RestorableChecke
 
 
 def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Use a list that was read from the target, and report if it lacks the newest backup."""
+    """Use a catalogue that was read from the target, and report if it lacks the newest backup."""
     newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
-    if catalogue.lacks(known := notes_of(context.model.record).newest_backup):
-        expected = known
+    if catalogue.lacks(saved_newest := notes_of(context.model.record).newest_backup):
+        expected = saved_newest
     context = with_catalogue(context, catalogue)
     context = context.update(record=with_protections(context.model.record, context.model))
     if missing_backups(context.model):
         context = look_again_soon(context)
-    found = next(base_backups(context.model), None)
-    superseded = found is not None and is_newer(found.name, expected)
+    newest_listed = next(base_backups(context.model), None)
+    superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
-        return _note(context, lost="", fault="") if context.model.checks.lost else context
-    what = NO_WHOLE if expected in catalogue.broken else MISSING
-    return _report(_note(context, lost=expected), Fault(f"{expected} {what}"))
+        return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
+    problem = NO_WHOLE if expected in catalogue.broken else MISSING
+    return _report_fault(_update_checks(context, lost=expected), Fault(f"{expected} {problem}"))
 
 
 def look_again_soon(context: Context) -> Context:
-    """Read the list again soon, because the target may be mounted by then."""
+    """Read the catalogue again soon, because the target's file system may be mounted by then."""
     view = context.model.backups
-    return context.update(backups=evolve(view, look_at=min(view.look_at, context.now + RETRY)))
+    return context.update(
+        backups=evolve(view, look_at=min(view.look_at, context.now + RETRY_SECONDS))
+    )
 
 
-def _unfit(model: Model, now: float) -> Fault | None:
-    """Whether new members could not start from the newest backup."""
+def _launch_fault(model: Model, now: float) -> Fault | None:
+    """Return a fault if new members could not start from the newest backup, or else None."""
     newest = next(base_backups(model), None)
-    reason = newest and backup_blocker(model, newest.name, newest.size, newest.etcd_version)
-    if reason is None:
+    blocker = newest and backup_blocker(model, newest.name, newest.size, newest.etcd_version)
+    if blocker is None:
         return None
     member = chosen(model, assess(model, now), now)
-    helps = member and not backup_blocker(model, "", size_of(model, member), member.etcd_version)
-    return Fault(str(reason), backup_helps=bool(helps))
+    backup_helps = member and not backup_blocker(
+        model, "", size_of(model, member), member.etcd_version
+    )
+    return Fault(str(blocker), backup_helps=bool(backup_helps))
 
 
-def _report(context: Context, fault: Fault) -> Context:
-    context = _note(context, fault=fault.text)
+def _report_fault(context: Context, fault: Fault) -> Context:
+    """Report `fault`, and request a backup if that may repair it and has not failed too often."""
+    context = _update_checks(context, fault=fault.text)
     if not fault.backup_helps:
-        return _note(context, repairs=0)
-    hopeless = context.model.checks.repairs >= REPAIRS
-    return context if hopeless else ask_for_backup(context, AFTER_FAILED_CHECK)
+        return _update_checks(context, repairs=0)
+    repairs_exhausted = context.model.checks.repairs >= MAX_REPAIR_BACKUPS
+    return context if repairs_exhausted else ask_for_backup(context, AFTER_FAILED_CHECK)
 
 
 def note_new_backup(context: Context) -> Context:
-    """If it replaces one with a fault, check both at once."""
+    """If a new backup replaces one with a fault, clear the fault and check both backups now."""
     view = context.model.checks
     if not view.fault:
         return context
-    return _note(context, fault="", lost="", repairs=view.repairs + 1, due_at=context.now, turn=0)
+    return _update_checks(
+        context, fault="", lost="", repairs=view.repairs + 1, due_at=context.now, turn=0
+    )
 
 
 def take_check_failure(context: Context, _command: Command) -> Context:
-    """A target that fails has not shown that anything is missing."""
+    """Count a check that could not be run, and retry soon.  It does not show that data is lost."""
     failures, failure = context.model.checks.failures + 1, getattr(context.event, "reason", "")
-    return _note(context, due_at=context.now + RETRY, failures=failures, failure=failure)
+    return _update_checks(
+        context, due_at=context.now + RETRY_SECONDS, failures=failures, failure=failure
+    )
 
 
 def check_trouble(model: Model) -> Reason | None:
-    """That the last check has found a fault, or that checks cannot be run; None if all is well."""
+    """Return a reason if the last check found a fault or checks keep failing, or else None."""
     view = model.checks
     if view.fault:
         return Reason(Code.BACKUP_CHECK_FAILED, said=view.fault)
-    reported = model.backups.failures or model.follower.store_failure
-    if view.failures >= REPORTED_FAILURES and not reported:
+    already_reported = model.backups.failures or model.follower.store_failure
+    if view.failures >= REPORT_AFTER_FAILURES and not already_reported:
         return Reason(Code.BACKUPS_NOT_CHECKED, said=view.failure)
     return None
 
 
-def _note(context: Context, **changes: Any) -> Context:
+def _update_checks(context: Context, **changes: Any) -> Context:
     return context.update(checks=evolve(context.model.checks, **changes))

@@ -1,7 +1,7 @@
-"""The plan for restore drills: the newest backup is restored into a scratch etcd.
+"""This planner runs restore drills, which restore the newest backup into a scratch etcd.
 
-That happens for the first backup of each generation, then once per interval, and for every new
-backup while the last drill has failed.  Nothing waits for a drill.
+A drill runs for the first backup of each generation, and then once per interval.  After a failed
+drill, it runs for every new backup.  No other operation waits for a drill.
 """
 
 from __future__ import annotations
@@ -24,82 +24,92 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
-AGAIN_FIRST, AGAIN_MOST = 60.0, 3600.0
+FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS = 60.0, 3600.0
 """Seconds until a drill that could not be run is tried again; the wait doubles."""
 
 
 def plan_drills(context: Context) -> Context:
-    """Store the last result at the target, or begin the drill that is due."""
+    """Store the last drill's result at the target, or start the next drill if it is due."""
     model, view, settings = context.model, context.model.drills, context.model.settings.backups
     if settings is None or not settings.drill_interval or model.backups.catalogue is None:
         return context
     if view.last is not None and not view.saved:
         return context.ask(SaveDrill(drill=view.last))
-    backup = _untried(model)
+    backup = _backup_to_drill(model)
     if backup is None or model.under_way(DrillBackup) or model.record.suspect_logs:
         return context
-    due_at = max(view.again_at, _due_at(model, settings.drill_interval, context.now))
+    due_at = max(view.again_at, _next_drill_at(model, settings.drill_interval, context.now))
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.ask(DrillBackup(manifest=backup, seconds=settings.limit_of(backup.size)))
 
 
-def _untried(model: Model) -> Manifest | None:
-    """The newest backup of the present cluster, unless it has been drilled."""
+def _backup_to_drill(model: Model) -> Manifest | None:
+    """Return the current cluster's newest backup, or None if there is none or it has had a
+    drill."""
     newest = next(iter(current_backups(model)), None)
     return None if newest is None or newest.name in drills(model) else newest
 
 
-def _due_at(model: Model, interval: float, now: float) -> float:
+def _next_drill_at(model: Model, interval: float, now: float) -> float:
+    """Return when the next drill is due.
+
+    That is now, unless the last drill found no fault in a backup of the current generation.
+    """
     last = last_drill(model)
     if last is None or not last.flawless or generation_in(last.backup) != model.record.generation:
         return now
-    at = last.at - model.settings.wall_clock
-    return now if at > now + interval else at + interval  # a clock was far ahead
+    last_at = last.at - model.settings.wall_clock
+    # A time far in the future comes from a wrong clock, and must not delay drills.
+    return now if last_at > now + interval else last_at + interval
 
 
 def last_drill(model: Model) -> Drill | None:
-    """The drill of the newest backup of this framework that has had one."""
+    """Return the drill of the newest backup that has had one, among this framework's backups."""
     return installation(model).last_drill
 
 
 def take_drill(context: Context) -> Context:
-    """Keep the result.  After a first failure, another member gives a backup at once."""
+    """Apply the result of a drill, and request a new backup after the first failure in a row.
+
+    If the backup itself was bad, another member is preferred for the next one.  If the change log
+    did not match, it becomes suspect.
+    """
     drill, model = event_of(context, BackupDrilled).drill, context.model
-    before, backup = last_drill(model), installation(model).by_name.get(drill.backup)
+    previous, backup = last_drill(model), installation(model).by_name.get(drill.backup)
     if backup is None or model.backups.catalogue is None:
         return context
     context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)
     if drill.log_matches is False and model.in_charge:
         context = suspect_log_after(context, drill.backup)
     if drill.passed:
-        first = drill.log_failure and (before is None or before.flawless)
-        return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
+        first_failure = drill.log_failure and (previous is None or previous.flawless)
+        return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
     view = context.model.backups
     avoided = {**view.avoided, backup.member: context.now + AVOIDED}
     context = context.update(backups=evolve(view, avoided=avoided))
-    first = before is None or before.passed
-    return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
+    first_failure = previous is None or previous.passed
+    return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
 
 
 def take_drill_outcome(context: Context, command: Command) -> Context:
-    """Note that a result is stored, or that a drill could not be run."""
-    view, backed_up = context.model.drills, context.model.backups
+    """Remember that a drill's result was stored, or schedule a retry if a drill could not run."""
+    view, backups = context.model.drills, context.model.backups
     if isinstance(command, SaveDrill):
         if not isinstance(context.event, CommandDone):
             return context
-        listed = evolve(backed_up, look_at=context.now)
-        return context.update(drills=evolve(view, saved=True), backups=listed)
+        relist_now = evolve(backups, look_at=context.now)
+        return context.update(drills=evolve(view, saved=True), backups=relist_now)
     failures = view.failures + 1
-    again_at = context.now + doubling(AGAIN_FIRST, AGAIN_MOST, failures)
+    retry_at = context.now + doubling(FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS, failures)
     failure = getattr(context.event, "reason", "")
     return context.update(
-        drills=evolve(view, failures=failures, failure=failure, again_at=again_at)
+        drills=evolve(view, failures=failures, failure=failure, again_at=retry_at)
     )
 
 
 def drill_trouble(model: Model) -> Reason | None:
-    """That the last drill has failed or could not be run; None if all is well."""
+    """Return a reason if the last drill failed or could not be run, or else None."""
     if (last := last_drill(model)) is not None and not last.passed:
         passed = installation(model).last_passed
         return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=passed)

@@ -1,5 +1,9 @@
-"""Finds the timelines of this framework name that never ended, and marks those that an operator
-ends.  `safety/origin.py` decides what they mean for a new cluster.
+"""This planner tracks whether earlier clusters of this framework name have ended.
+
+A timeline is the series of backups from one bootstrap, reseed or restore.  If one never ended, its
+cluster may have been lost by accident, and `safety/origin.py` decides whether a new cluster may
+start.  When the operator uninstalls or abandons a cluster, a marker at the backup target says so.
+An origin identifies one framework ID in the names of backups.
 """
 
 from __future__ import annotations
@@ -24,31 +28,31 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.statemachine.context import event_of
 
-RETRY, REFRESH = 10.0, 60.0
+RETRY_SECONDS, REFRESH_SECONDS = 10.0, 60.0
 """Seconds between two readings of the target before a bootstrap: until one succeeds, and later."""
-MARK_TIMEOUT = 15.0
-"""Seconds for which the end of a cluster waits for the target."""
+MARK_TIMEOUT_SECONDS = 15.0
+"""Uninstalling or forgetting a cluster waits at most this long for its marker to be stored."""
 
 
 def note_timelines(context: Context) -> Context:
-    """Note which timelines in the list of backups never ended."""
+    """Remember the newest backup of each timeline in the catalogue that never ended."""
     catalogue = event_of(context, e.CatalogueRead).catalogue
     unended = never_ended(catalogue, context.model.settings.framework_name)
-    return _update(context, unended=tuple(timeline.backups[0] for timeline in unended))
+    return _update_endings(context, unended=tuple(timeline.backups[0] for timeline in unended))
 
 
 def note_endings(context: Context) -> Context:
-    """Note which frameworks were uninstalled or forgotten before this record."""
-    return _update(context, noted=event_of(context, e.EndingsRead).origins)
+    """Remember which earlier frameworks were uninstalled or forgotten, as the record store says."""
+    return _update_endings(context, noted=event_of(context, e.EndingsRead).origins)
 
 
 def take_mark_outcome(context: Context, command: Command) -> Context:
-    """Note that a marker is stored.  After a failure, the plans ask again."""
+    """Remember that an uninstall marker was stored.  After a failure, the planners ask again."""
     assert isinstance(command, MarkUninstalled)
     if not isinstance(context.event, e.CommandDone):
         return context
     context = context.update(backups=evolve(context.model.backups, look_at=context.now))
-    return _update(context, marked=context.model.endings.marked | {command.origin})
+    return _update_endings(context, marked=context.model.endings.marked | {command.origin})
 
 
 def look_for_timelines(context: Context) -> Context:
@@ -59,41 +63,46 @@ def look_for_timelines(context: Context) -> Context:
     ):
         return context
     if model.endings.looking_since is None:
-        context = _update(context, looking_since=now)
-    look_at = min(view.look_at, now + (RETRY if view.catalogue is None else REFRESH))
+        context = _update_endings(context, looking_since=now)
+    look_at = min(
+        view.look_at, now + (RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS)
+    )
     context = plan_look(context.update(backups=evolve(view, look_at=look_at)))
     wait = wait_for_target(context.model, now)
     return context if wait is None or wait.until is None else context.wake_by(wait.until)
 
 
 def plan_endings(context: Context) -> Context:
-    """Save which timelines block a bootstrap, and mark those that the operator has given up."""
+    """Save which timelines block a bootstrap, and mark those that the operator has abandoned."""
     model = context.model
     if (blocking := unended_backups(model)) != model.record.unended_backups:
         context = context.update_record(unended_backups=blocking)
     for backup in model.endings.unended:
         origin = origin_in(backup.name)
         if is_abandoned(model, backup.name) and origin != origin_of(model.record.framework_id):
-            context = _mark(context, origin)
+            context = _mark_uninstalled(context, origin)
     return context
 
 
 def end_own_timeline(context: Context) -> tuple[Context, bool]:
-    """Mark this framework as uninstalled.  Also returns whether to wait for the result."""
+    """Mark this framework as uninstalled at the target, and return whether to wait for that."""
     model = context.model
     if model.settings.backups is None or not model.record.framework_id:
         return context, False
-    until = model.endings.mark_by or context.now + MARK_TIMEOUT
-    context = _mark(_update(context, mark_by=until), origin_of(model.record.framework_id))
-    if context.model.under_way(MarkUninstalled) and context.now < until:
-        return context.wake_by(until), True
+    deadline = model.endings.mark_by or context.now + MARK_TIMEOUT_SECONDS
+    context = _mark_uninstalled(
+        _update_endings(context, mark_by=deadline), origin_of(model.record.framework_id)
+    )
+    if context.model.under_way(MarkUninstalled) and context.now < deadline:
+        return context.wake_by(deadline), True
     return context, False
 
 
-def _mark(context: Context, origin: str) -> Context:
+def _mark_uninstalled(context: Context, origin: str) -> Context:
+    """Store the uninstall marker for `origin`, unless this scheduler has already stored it."""
     marked = origin in context.model.endings.marked
     return context if marked else context.ask(MarkUninstalled(origin=origin))
 
 
-def _update(context: Context, **changes: Any) -> Context:
+def _update_endings(context: Context, **changes: Any) -> Context:
     return context.update(endings=evolve(context.model.endings, **changes))

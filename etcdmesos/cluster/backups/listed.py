@@ -1,4 +1,7 @@
-"""Updates the list of backups.  Nothing else in the model counts a backup that it lacks."""
+"""These functions update the catalogue, which is the model's list of the backups at the target.
+
+The rest of the model must never count on a backup that the catalogue lacks.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +15,13 @@ from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Use this list, with the last drill's result, and forget the backups that it lacks."""
+    """Put `catalogue` into the model, and forget all that refers to backups that it lacks.
+
+    The result of this scheduler's last drill is added to it.
+    """
     model, names = context.model, {backup.name for backup in catalogue.backups}
-    last, drill = model.backups.last, model.drills.last
-    last = last if last and last.name in names else None
+    last_backup, drill = model.backups.last, model.drills.last
+    last_backup = last_backup if last_backup and last_backup.name in names else None
     drill = drill if drill and drill.backup in names else None
     if drill is not None:
         catalogue = evolve(catalogue, drills={**catalogue.drills, drill.backup: drill})
@@ -23,7 +29,7 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     if follower.base is not None and follower.base.name not in names:
         follower = follower.without_base()
     return context.update(
-        backups=evolve(model.backups, catalogue=catalogue, last=last),
+        backups=evolve(model.backups, catalogue=catalogue, last=last_backup),
         drills=evolve(model.drills, last=drill),
         follower=follower,
         follower_wakes_at=model.follower_wakes_at if follower is model.follower else context.now,
@@ -32,7 +38,10 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def note_target(context: Context) -> Context:
-    """Save the protections and the newest backup that the target lists."""
+    """Save the name of the newest backup, and the protections in force, in the record.
+
+    Protections are the encryption keys, retention and reseed policy that outlast a failover.
+    """
     model = context.model
     if model.backups.catalogue is None or not model.in_charge:
         return context
@@ -43,21 +52,22 @@ def note_target(context: Context) -> Context:
 
 
 def with_backup(context: Context, manifest: Manifest) -> Context:
-    """Add a backup that was just verified."""
+    """Add a backup that was just verified to the catalogue, and save it as the newest one."""
     if context.model.in_charge and not manifest.survivor:
         # It replaces a missing backup even if the clock gave it an earlier name.
         record = context.model.record
         record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)
         context = context.update(record=record)
-    return _replace(context, manifest.name, manifest)
+    return _replace_in_catalogue(context, manifest.name, manifest)
 
 
 def without_backup(context: Context, name: str) -> Context:
-    """Remove a backup that was just deleted."""
-    return _replace(context, name)
+    """Remove a backup that was just deleted from the catalogue."""
+    return _replace_in_catalogue(context, name)
 
 
-def _replace(context: Context, name: str, *added: Manifest) -> Context:
+def _replace_in_catalogue(context: Context, name: str, *added: Manifest) -> Context:
+    """Remove the backup `name` from the catalogue, finished or not, and insert `added`."""
     catalogue = context.model.backups.catalogue
     if catalogue is None:
         return context

@@ -1,4 +1,4 @@
-"""What does the manifest of a new backup say?"""
+"""This module builds the manifest of a new backup, which describes it at the target."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.target_notes import notes_of
 
 
 def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSettings) -> Manifest:
-    """Describe the snapshot that `member` has sent."""
+    """Return the manifest for the snapshot that `member` has sent."""
     record, report = model.record, run.report
     assert report is not None
     cluster = run.survivor or record
@@ -39,7 +39,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         survivor=run.survivor is not None,
         leftover=run.of_leftover,
         before_restore=run.before_restore,
-        reason=_reason(model, run),
+        reason=_backup_purpose(model, run),
         restored_from=ancestor(record),
         branch=_branch(record, cluster.generation),
         unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
@@ -50,36 +50,48 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
     )
 
 
-def _reason(model: Model, run: BackupRun) -> str:
-    """Why the backup in progress is taken."""
+def _backup_purpose(model: Model, run: BackupRun) -> str:
+    """Return the purpose of the backup `run`, for the manifest's `reason`.
+
+    It is "" for a survivor's snapshot and before a restore of keys, which have their own fields.  A
+    backup that began after a restore asked for one is that restore's undo backup.
+    """
     reseed = model.record.reseed
     if run.is_undo and reseed is not None and reseed.point is not None:
-        return _undo_reason(model, reseed.point)
+        return _undo_purpose(model, reseed.point)
     if run.survivor or run.before_restore:
         return ""
-    order, view = model.restore_prepared(), model.backups
-    asked_at, point = (order.saving_since, order.point) if order else (None, None)
-    if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
+    restore, view = model.restore_prepared(), model.backups
+    requested_at, restore_point = (restore.saving_since, restore.point) if restore else (None, None)
+    if (
+        restore_point is None
+        or requested_at is None
+        or view.opened_at is None
+        or view.opened_at < requested_at
+    ):
         return run.reason or purpose.SCHEDULED
-    return _undo_reason(model, point)
+    return _undo_purpose(model, restore_point)
 
 
-def _undo_reason(model: Model, point: RestorePoint) -> str:
-    repeated = earlier_restore(model.record.restores, point.name, point.revision)
+def _undo_purpose(model: Model, restore_point: RestorePoint) -> str:
+    """Return the purpose of an undo backup, which depends on whether the restore is a repeat."""
+    repeated = earlier_restore(model.record.restores, restore_point.name, restore_point.revision)
     return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 
 
 def _unchanged_from(record: Record, revision: int) -> int:
-    """The revision of the seed's snapshot, if nothing was written between the last reseed and
-    `revision`; else 0."""
-    for last in record.reseeds[-1:]:
-        if last.generation == record.generation and revision == last.revision + last.bump:
-            return last.revision
+    """Return the revision of the last reseed's snapshot if `revision` has the same data, else 0.
+
+    That is so if nothing was written since the reseed, which only bumped the revision.
+    """
+    for reseed in record.reseeds[-1:]:
+        if reseed.generation == record.generation and revision == reseed.revision + reseed.bump:
+            return reseed.revision
     return 0
 
 
 def _branch(record: Record, generation: int) -> Branch | None:
-    """The reseed or restore that began that generation; None if the record has none."""
+    """Return the reseed or restore that began `generation`, or None if the record has none."""
     for recovery in record.recoveries:
         if recovery.generation == generation:
             return Branch(

@@ -1,4 +1,8 @@
-"""TODO."""
+"""This module chooses the member from which the next backup is taken.
+
+A backup must have every write that clients may have seen, and must not come from a member that may
+be corrupt.
+"""
 
 from __future__ import annotations
 
@@ -12,41 +16,45 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
 AVOIDED = 86400.0
-"""Seconds for which others are preferred to a member that could not send a backup: its agent may
-be the only one that lacks a way to the target, or room."""
+"""Other members are preferred for this many seconds after a member's backup has failed.  Its agent
+may be the only one that cannot reach the target, or that lacks disk space."""
 
 
 def chosen(model: Model, state: Assessment, now: float) -> Member | None:
-    """A healthy voter that has everything that clients may have seen; None if there is none now.
+    """Return the best member to take a backup from, or None if no member is fit now.
 
-    Preferred is one that has not failed of late, or longest ago; then a follower, as the leader has
-    more to do; then the one with the newest revision.
+    It must be a healthy voter that has every write that clients may have seen.  Prefer one whose
+    backup has not failed recently, or failed longest ago.  Then prefer a follower, because the
+    leader has more to do, and then the newest revision.
     """
     if not state.serving:
         return None
-    corrupt = {alarm.member_id for alarm in state.alarms if alarm.kind == CORRUPT}
-    fresh = [
+    corrupt_ids = {alarm.member_id for alarm in state.alarms if alarm.kind == CORRUPT}
+    candidates = [
         member
         for member in model.record.members
         if member.name in state.agreeing
         and member.outside is None  # external members have no executor
-        and member.id not in corrupt
+        and member.id not in corrupt_ids
         and not suspected(model, member)
         and not defragmenting(model, member)
         and not is_loading(model, member)  # its executor has yet to see it serve
         and revision_of(model, member) >= minimum_revision(model, state)
     ]
 
-    def merits(member: Member) -> tuple[float, bool, int]:
+    def preference(member: Member) -> tuple[float, bool, int]:
         avoided_until = max(now, model.backups.avoided.get(member.name, now))
         return -avoided_until, member.id != state.leader, revision_of(model, member)
 
-    return max(fresh, key=merits, default=None)
+    return max(candidates, key=preference, default=None)
 
 
 def minimum_revision(model: Model, state: Assessment) -> int:
-    """The revision that a backup must have.  A corrupt member may have reported one that the
-    cluster never had; that shows when all other voters serve and are below it."""
+    """Return the revision that a backup must reach: the newest that clients may have seen.
+
+    A corrupt member may have reported a revision that the cluster never had.  So if all other
+    voters serve and are below that revision, their newest one is enough.
+    """
     floor = published(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
     compared = model.comparison.cluster_id == model.record.cluster_id
@@ -56,6 +64,6 @@ def minimum_revision(model: Model, state: Assessment) -> int:
 
 
 def size_of(model: Model, member: Member) -> int:
-    """The approximate size of its snapshot, in bytes."""
+    """Return the approximate size of the member's snapshot in bytes, or 0 if it is not known."""
     latest = model.view(member.name).latest
     return 0 if latest is None else latest.db_size

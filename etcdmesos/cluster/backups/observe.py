@@ -1,4 +1,4 @@
-"""Takes in what the target, executors and the operator say about backups."""
+"""These handlers apply the backup target's replies and the executors' reports to the model."""
 
 from __future__ import annotations
 
@@ -26,8 +26,10 @@ from etcdmesos.statemachine.context import event_of
 
 
 def take_catalogue(context: Context) -> Context:
-    """Keep the list of backups; it decides when the next one is due, unless one has failed
-    since."""
+    """Apply a catalogue that was read from the target, and work out when the next backup is due.
+
+    The due time stays as it is after a failed backup, during a backup, and if the newest is lost.
+    """
     settings = context.model.settings.backups
     if settings is None:
         return context
@@ -36,7 +38,7 @@ def take_catalogue(context: Context) -> Context:
         return look_again_soon(context)
     context, due_at = note_catalogue(context, catalogue), view.due_at
     if not view.failures and view.run is None and not context.model.checks.lost:
-        due_at = _next(context, settings, catalogue)
+        due_at = _next_backup_at(context, settings, catalogue)
         if view.catalogue is not None:
             due_at = min(due_at, view.due_at)  # a backup dated in the future delays nothing
     return context.update(backups=evolve(context.model.backups, due_at=due_at))
@@ -54,21 +56,24 @@ def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
     return vanished and not assess(model, context.now).serving
 
 
-def _next(context: Context, settings: BackupSettings, catalogue: Catalogue) -> float:
-    """When the next backup is due: one interval after the newest of this cluster, or at once if
-    there is none, as after a reseed.  Clusters that started together differ a little."""
+def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catalogue) -> float:
+    """Return when the next backup is due: one interval after this cluster's newest backup.
+
+    It is due now if there is none, as after a reseed.  A jitter that depends on the framework ID
+    keeps clusters that started together from taking backups at the same time.
+    """
     origin = origin_of(context.model.record.framework_id)
     newest = next(base_backups(context.model), None)
     if newest is None:
         return context.now
-    part = int(origin, 16) / 0x100000000 * settings.jitter
+    jitter_share = int(origin, 16) / 0x100000000 * settings.jitter
     # A clock that was set back must not delay backups for long.
     age = max(0.0, catalogue.read_at - newest.taken_at)
-    return context.now + max(0.0, settings.interval * (1 - part) - age)
+    return context.now + max(0.0, settings.interval * (1 - jitter_share) - age)
 
 
 def take_upload_target(context: Context) -> Context:
-    """The target is ready, so the executor can be told to send."""
+    """Start the sending stage once the target is ready, or abandon an upload that is not needed."""
     event, run = event_of(context, e.UploadPrepared), context.model.backups.run
     if run is None or run.stage is not BackupStage.OPENING:
         return context.emit(c.AbandonBackup(name=event.name, way=event.way))
@@ -88,22 +93,25 @@ def take_upload_target(context: Context) -> Context:
 
 
 def take_verified(context: Context) -> Context:
-    """A backup is complete; the list is read again, after which old ones may be deleted."""
+    """Count a backup as complete, and schedule the next one.
+
+    The catalogue is read again, after which old backups may be deleted.
+    """
     manifest = event_of(context, e.BackupVerified).manifest
     context = with_backup(context, manifest)
     view = context.model.backups
-    ours = _is(view.run, manifest.name)
-    if ours and awaits_undo(context.model):
+    is_current_run = _run_has_name(view.run, manifest.name)
+    if is_current_run and awaits_undo(context.model):
         context = context.update(reseeding=evolve(context.model.reseeding, uploaded=manifest.name))
         view = evolve(view, due_at=context.now)  # also if the rollback is abandoned
     if manifest.leftover:
-        view = evolve(view, run=None if ours else view.run, look_at=context.now)
+        view = evolve(view, run=None if is_current_run else view.run, look_at=context.now)
         return note_upload(context.update(backups=view), manifest.member, manifest.name)
-    fulfilled = view.run.requests if view.run and ours else frozenset()
-    counted = evolve(
+    fulfilled = view.run.requests if view.run and is_current_run else frozenset()
+    completed = evolve(
         view,
-        run=None if ours else view.run,
-        last_begun=view.opened_at if ours else None,
+        run=None if is_current_run else view.run,
+        last_begun=view.opened_at if is_current_run else None,
         last_ended=context.now,
         failures=0,
         failure="",
@@ -120,11 +128,11 @@ def take_verified(context: Context) -> Context:
         due_at = context.now  # the new cluster has no backup of its own yet
     else:
         context = note_new_backup(context)
-    return context.update(backups=evolve(counted, due_at=due_at))
+    return context.update(backups=evolve(completed, due_at=due_at))
 
 
 def take_backup_outcome(context: Context, command: c.Command) -> Context:
-    """Note the end of a command to the target that has no event of its own."""
+    """Handle a failed command to the backup target, or the outcome of deleting a backup."""
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None:
         return context
@@ -132,27 +140,27 @@ def take_backup_outcome(context: Context, command: c.Command) -> Context:
     reason = getattr(context.event, "reason", "")
     match command:
         case c.ReadCatalogue():
-            # Without the list nothing is sent, so this counts as a failed backup, too.
-            failed = evolve(view, look_at=context.now + settings.again_first)
+            # No backup starts before the first successful read, so count that as a failed backup.
+            after_failure = evolve(view, look_at=context.now + settings.again_first)
             if view.catalogue is None:
-                failed = evolve(failed, failures=view.failures + 1, failure=reason)
-            return context.update(backups=failed)
+                after_failure = evolve(after_failure, failures=view.failures + 1, failure=reason)
+            return context.update(backups=after_failure)
         case c.PrepareUpload() if view.run is not None and view.run.stage is BackupStage.OPENING:
             return fail(context, reason)
-        case c.VerifyBackup(manifest=manifest) if _is(view.run, manifest.name):
+        case c.VerifyBackup(manifest=manifest) if _run_has_name(view.run, manifest.name):
             return fail(context, reason)
         case c.DeleteBackup():
-            settled = evolve(
+            after_deletion = evolve(
                 view,
-                tidying=view.tidying if done else reason,  # another one may have failed before
+                tidying=view.tidying if done else reason,  # keep an earlier deletion's failure
             )
-            context = context.update(backups=settled)
+            context = context.update(backups=after_deletion)
             return without_backup(context, command.name) if done else context
         case _:
             return context
 
 
-def _is(run: BackupRun | None, name: str) -> bool:
+def _run_has_name(run: BackupRun | None, name: str) -> bool:
     return run is not None and run.name == name
 
 
@@ -160,7 +168,7 @@ def _is(run: BackupRun | None, name: str) -> bool:
 
 
 def take_backup_report(context: Context) -> Context:
-    """Take in an executor's report about the backup under way; others are ignored."""
+    """Apply an executor's report about the backup in progress, and ignore other messages."""
     event, run = event_of(context, e.ExecutorSaid), context.model.backups.run
     if run is None or run.stage is not BackupStage.SENDING:
         return context
@@ -178,15 +186,12 @@ def take_backup_report(context: Context) -> Context:
         return context
     settings = context.model.settings.backups
     assert settings is not None
-    ask_at = context.now + 2 * settings.order_again
-    return with_run(context, evolve(run, report=report, heard_at=context.now, order_at=ask_at))
+    resend_at = context.now + 2 * settings.order_again
+    return with_run(context, evolve(run, report=report, heard_at=context.now, order_at=resend_at))
 
 
-def _is_older(report: BackupReport, than: BackupReport | None) -> bool:
-    """Whether `report` was sent before the last one: messages can overtake each other."""
-    if than is None:
+def _is_older(report: BackupReport, previous: BackupReport | None) -> bool:
+    """Return whether `report` was sent before `previous`.  Messages can arrive out of order."""
+    if previous is None:
         return False
-    return than.sending is not Sending.UNDER_WAY or report.sent < than.sent
-
-
-# The operator
+    return previous.sending is not Sending.UNDER_WAY or report.sent < previous.sent

@@ -1,4 +1,4 @@
-"""The plan for deleting old backups."""
+"""This planner deletes the backups that have expired.  The gate decides which those are."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import DeleteBackup, ReadCatalogue
 from etcdmesos.cluster.state.model import Context
 
-DELETED_AT_MOST = 3
-"""Of the oldest backups: one that is locked, say, holds up no others.  But where nothing may be
-deleted, there is no use in trying all."""
+MAX_DELETION_CANDIDATES = 3
+"""Only this many of the oldest backups are tried.  One that is locked does not block the others,
+but a target that forbids all deletions is not asked about every backup."""
 
 
 def plan_backup_retention(context: Context) -> Context:
-    """Delete old backups one by one, while none is taken and the list is not being read."""
+    """Delete one expired backup, unless a backup, a deletion or a catalogue read is in progress."""
     model, view = context.model, context.model.backups
     if view.catalogue is None or view.run or model.under_way(ReadCatalogue, DeleteBackup):
         return context
-    old = gate.expired_backups(model)
-    if view.tidying and not old:
+    expired = gate.expired_backups(model)
+    if view.tidying and not expired:
         return context.update(backups=evolve(view, tidying=""))
-    for name in old[:DELETED_AT_MOST]:
+    for name in expired[:MAX_DELETION_CANDIDATES]:
         context = gate.delete_backup(context, name)
         if context.model.under_way(DeleteBackup):
             break

@@ -1,4 +1,7 @@
-"""Lists the log folders of older backups, newest first.  Only the restorable windows need them."""
+"""This planner lists the change log folders of older backups, newest first.
+
+The lists are needed only to work out the windows of time that can be restored.
+"""
 
 from __future__ import annotations
 
@@ -15,24 +18,27 @@ from etcdmesos.cluster.state.events import LogsListed
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
-BATCH = 16
-PAUSE, RETRY = 0.2, 30.0
+FOLDERS_PER_BATCH = 16
+BATCH_PAUSE_SECONDS, RETRY_SECONDS = 0.2, 30.0
 """Seconds until the next batch, and the same after a failure."""
 
 
 def unlisted_logs(model: Model) -> tuple[str, ...]:
-    """The backups whose log folders are not known yet, newest first."""
+    """Return the names of the backups whose log folders have not been listed, newest first."""
     base = model.follower.base
     return _unlisted(installation(model), model.follower.older, base.name if base else "")
 
 
 @memoised
-def _unlisted(ours: Installation, older: Mapping[str, object], base: str) -> tuple[str, ...]:
-    return tuple(name for name in ours.with_logs if name not in older and name != base)
+def _unlisted(own_backups: Installation, older: Mapping[str, object], base: str) -> tuple[str, ...]:
+    return tuple(name for name in own_backups.with_logs if name not in older and name != base)
 
 
 def plan_survey(context: Context) -> Context:
-    """List the next folders while the cluster serves, once the follower has opened its own."""
+    """List the next batch of log folders, if the cluster serves.
+
+    This waits until the change log's follower has opened the newest backup's folder.
+    """
     model, follower = context.model, context.model.follower
     if not model.settings.change_log or not (unlisted := unlisted_logs(model)):
         return context
@@ -43,17 +49,19 @@ def plan_survey(context: Context) -> Context:
     if context.now < model.checks.list_at:
         return context.wake_by(model.checks.list_at)
     context = context.update(checks=evolve(model.checks, outdated=False))
-    return context.ask(ListLogs(backups=unlisted[:BATCH]))
+    return context.ask(ListLogs(backups=unlisted[:FOLDERS_PER_BATCH]))
 
 
 def take_logs(context: Context) -> Context:
-    """Note what the folders have."""
+    """Remember the listed segments, unless the target has changed since the listing began."""
     if not context.model.checks.outdated:
         logs = event_of(context, LogsListed).logs
         context = context.update(follower=context.model.follower.with_older(logs))
-    return context.update(checks=evolve(context.model.checks, list_at=context.now + PAUSE))
+    return context.update(
+        checks=evolve(context.model.checks, list_at=context.now + BATCH_PAUSE_SECONDS)
+    )
 
 
 def take_survey_failure(context: Context, _command: Command) -> Context:
-    """Try again later."""
-    return context.update(checks=evolve(context.model.checks, list_at=context.now + RETRY))
+    """Schedule a retry after log folders could not be listed."""
+    return context.update(checks=evolve(context.model.checks, list_at=context.now + RETRY_SECONDS))

@@ -1,4 +1,8 @@
-"""TODO."""
+"""These functions upload the snapshot of a stopped member as a backup.
+
+A survivor is a member that still has its data after the cluster lost its quorum.  A reseed does not
+wait for its upload: the snapshot is a file by then, and is sent while the new cluster starts.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +15,21 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol.orders import Kept, SavedSnapshot
 
 
-def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:
-    """Have the snapshot that a new cluster starts from sent as a backup, as soon as possible.
-    Nothing waits for that: the file stays, and the new cluster is backed up at once anyway."""
+def send_survivor(context: Context, member: Member, snapshot: SavedSnapshot, term: int) -> Context:
+    """Queue the snapshot that a reseed starts from as the next backup.
+
+    Nothing waits for the upload.  The file stays, and the new cluster is backed up at once anyway.
+    """
     model, view = context.model, context.model.backups
-    if model.settings.backups is None or _has(model, taken.sha256):
+    if model.settings.backups is None or _already_uploaded(model, snapshot.sha256):
         return context
-    return context.update(backups=evolve(view, survivor=_survivor(model, member, taken, term)))
+    return context.update(
+        backups=evolve(view, survivor=_describe_survivor(model, member, snapshot, term))
+    )
 
 
 def send_undo(
-    context: Context, member: Member, taken: SavedSnapshot, term: int, *, committed: bool
+    context: Context, member: Member, snapshot: SavedSnapshot, term: int, *, committed: bool
 ) -> Context:
     """Start to upload the snapshot of a member that was stopped for a rollback."""
     model = context.model
@@ -30,24 +38,30 @@ def send_undo(
         return context
     if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
         return context.wake_by(view.opened_at + NAMES_APART)
-    stopped = evolve(_survivor(model, member, taken, term), leftover=not committed, undo=True)
+    stopped = evolve(
+        _describe_survivor(model, member, snapshot, term), leftover=not committed, undo=True
+    )
     return begin_backup(context, stopped, model.settings.backups)
 
 
-def _survivor(model: Model, member: Member, taken: SavedSnapshot, term: int) -> Survivor:
+def _describe_survivor(
+    model: Model, member: Member, snapshot: SavedSnapshot, term: int
+) -> Survivor:
     return Survivor(
         member=member.name,
         task_id=member.tasks[-1].id,
-        kept=Kept(path=taken.path, sha256=taken.sha256, revision=taken.revision, term=term),
-        size=taken.size,
+        kept=Kept(
+            path=snapshot.path, sha256=snapshot.sha256, revision=snapshot.revision, term=term
+        ),
+        size=snapshot.size,
         cluster_id=model.record.cluster_id,
         generation=model.record.generation,
     )
 
 
-def _has(model: Model, sha256: str) -> bool:
-    """Whether that snapshot has been sent, or is being sent."""
+def _already_uploaded(model: Model, sha256: str) -> bool:
+    """Return whether the snapshot with this hash is the last backup, or is being uploaded."""
     view = model.backups
-    under_way = view.run.survivor if view.run is not None else None
-    counted = view.last is not None and view.last.sha256 == sha256
-    return counted or (under_way is not None and under_way.kept.sha256 == sha256)
+    uploading = view.run.survivor if view.run is not None else None
+    completed = view.last is not None and view.last.sha256 == sha256
+    return completed or (uploading is not None and uploading.kept.sha256 == sha256)

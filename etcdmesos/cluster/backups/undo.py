@@ -16,35 +16,40 @@ from etcdmesos.units import iso
 
 
 def earlier_restore(restores: Sequence[Restored], name: str, revision: int) -> Restored | None:
-    """The first in the latest series of restores of this data over a running cluster.
+    """Return the first of the latest consecutive restores of this data, or None.
 
-    An empty `name` matches any backup.  A `revision` of 0 means the snapshot without its log.
+    Only restores over a running cluster count.  An empty `name` matches any backup.  A `revision`
+    of 0 means the snapshot without its change log.
     """
 
-    def same(one: Restored) -> bool:
-        same_moment = one.revision == revision if revision else not one.details.point_in_time
-        return bool(one.before) and name in ("", one.source) and same_moment
+    def restored_same_data(restore: Restored) -> bool:
+        same_moment = (
+            restore.revision == revision if revision else not restore.details.point_in_time
+        )
+        return bool(restore.before) and name in ("", restore.source) and same_moment
 
-    firsts = [next(series) for matches, series in groupby(restores, same) if matches]
-    return firsts[-1] if firsts else None
+    series_starts = [
+        next(series) for matches, series in groupby(restores, restored_same_data) if matches
+    ]
+    return series_starts[-1] if series_starts else None
 
 
 def repeat_warning(restores: Sequence[Restored], source: Source, backup: Manifest | None) -> str:
-    """The warning before `source` is restored again; "" if it is not known to be a repeat."""
+    """Return a warning if restoring `source` is known to repeat an earlier restore, or else ""."""
     if source.at is not None and not source.at.revision:
         return ""  # only the target knows the revision at that time
     name = backup.name if backup else source.name or source.path
     first = earlier_restore(restores, name, source.at.revision if source.at else 0)
-    return f"warning: {_described(first)}" if first else ""
+    return f"warning: {_describe_repeat(first)}" if first else ""
 
 
-def repeat_note(restores: Sequence[Restored], one: Restored) -> str:
-    """What to append to the description of `one`; "" unless it repeated an earlier restore."""
-    first = earlier_restore(restores[: restores.index(one)], one.source, one.revision)
-    return f"  Note: {_described(first)}." if first else ""
+def repeat_note(restores: Sequence[Restored], restore: Restored) -> str:
+    """Return a note to append to the description of `restore` if it was a repeat, or else ""."""
+    first = earlier_restore(restores[: restores.index(restore)], restore.source, restore.revision)
+    return f"  Note: {_describe_repeat(first)}." if first else ""
 
 
-def _described(first: Restored) -> str:
+def _describe_repeat(first: Restored) -> str:
     return (
         f"this backup was already restored at {iso(first.at)}; the data from before that restore "
         f"is in undo backup {first.before}"

@@ -1,1 +1,4 @@
-"""A rollout: members that differ from the present flags are brought up to date."""
+"""A rollout updates the members whose launch config differs from the scheduler's flags.
+
+`running.py` updates them one by one.  `undo.py` restores the former settings if that fails.
+"""

@@ -1,11 +1,11 @@
-"""A rollout brings members up to date with the present flags, one by one.
+"""This planner runs a rollout, which updates the members to the current flags one by one.
 
-The next member is changed only after the whole cluster has been healthy for a while, and the
-rollout stops at the first one that does not come back.  So a bad flag costs one member at most, and
-never the quorum.
+A bad flag must cost at most one member, and never the quorum.  So the next member is updated only
+after the whole cluster has been healthy for a while, and the rollout stops at the first member that
+does not come back.
 
-A member is restarted on its data (`relaunch`), or replaced if it can't stay where it is
-(`departure`).  This file decides which one is next, and when to stop.
+A member is restarted with its data, or replaced if it cannot stay where it is.  `membership/` does
+both.  This file only marks the next member in the record, and decides when to stop.
 """
 
 from __future__ import annotations
@@ -39,25 +39,17 @@ from etcdmesos.cluster.state.placement import Attempts
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member, Rollout, Step
 from etcdmesos.cluster.state.settings import RollingUpdate
 
-# Undoing a rollout: members get what most of them had when it began.
-#
-# While a rollout is undone, the model's `settings` are the former ones, for every launch.  They
-# stay in force afterwards, and after a rollout that stopped by itself, until there is another
-# rollout or the schedulers get other flags: otherwise the next member to be launched would fail by
-# the same flags again.  Which members differ, and which is next, is decided as in any rollout.
-
-
-TRIES = 2
-"""New members in a row that have to fail before the rollout stops: one may fail only because the
-scheduler was restarted while agents fetched programs from it."""
+MAX_FAILED_NEW_MEMBERS = 2
+"""The rollout stops after this many new members have failed in a row.  A single one may fail only
+because the scheduler was restarted while the agent fetched programs from it."""
 
 
 def outdated(model: Model) -> dict[str, tuple[str, ...]]:
-    """By name, the voters that a rollout would change, each with its differences."""
+    """Return the names of the voters that a rollout would update, each with its differences."""
     model = by_flags(model)
     wanted = current_launch_config(model.record, model.settings)
-    found = {m.name: differences(model, m, wanted) for m in voters(model.record)}
-    return {name: changes for name, changes in found.items() if changes}
+    changes_by_name = {m.name: differences(model, m, wanted) for m in voters(model.record)}
+    return {name: changes for name, changes in changes_by_name.items() if changes}
 
 
 def rollout_blocker(model: Model) -> Reason | None:
@@ -70,15 +62,15 @@ def rollout_blocker(model: Model) -> Reason | None:
 
 
 def begin(context: Context, *, without_backup: bool = False) -> Context:
-    """Record a new rollout."""
+    """Save a new rollout in the record, and launch members with the current flags from now on."""
     model = by_flags(context.model)
-    goal, before = goal_of(model.record, model.settings), model.record.rollout
+    goal, previous = goal_of(model.record, model.settings), model.record.rollout
     former = usual(model.record)
-    if before is not None and before.goal == goal and before.former:
-        former = before.former  # this one was tried before, and some members have been updated
+    if previous is not None and previous.goal == goal and previous.former:
+        former = previous.former  # an earlier try has already updated some members
     began = model.unix_time(context.now)
     context = context.update(settings=model.settings, flags=model.flags)
-    # What made an earlier one stop says nothing of this one.
+    # The failures that stopped an earlier rollout must not stop this one.
     context = context.update(attempts=Attempts())
     return context.update_record(
         rollout=Rollout(began=began, goal=goal, former=former, without_backup=without_backup)
@@ -86,121 +78,135 @@ def begin(context: Context, *, without_backup: bool = False) -> Context:
 
 
 def take_back(context: Context) -> Context:
-    """Undo the rollout: members get what they had before."""
+    """Start to undo the rollout, so that members get their former settings again."""
     rollout = context.model.record.rollout
     assert rollout is not None
-    back = evolve(rollout, undone=True, paused=False, stopped="")
-    return follow(_without_marks(context).update_record(rollout=back))
+    undone = evolve(rollout, undone=True, paused=False, stopped="")
+    return follow(_clear_update_marks(context).update_record(rollout=undone))
 
 
 def end(context: Context) -> Context:
-    """Take the rollout off the record; members not changed yet stay as they are."""
-    return _without_marks(context).update_record(rollout=None)
+    """Remove the rollout from the record.  Members that were not updated stay as they are."""
+    return _clear_update_marks(context).update_record(rollout=None)
 
 
 def plan_rollout(context: Context) -> Context:
-    """Update the next member, if it is time, or stop the rollout."""
-    context = _begin_by_itself(follow(context))
+    """Mark the next member for its update when that is due, or stop or finish the rollout."""
+    context = _start_automatically(follow(context))
     model, rollout = context.model, context.model.record.rollout
     if rollout is None or rollout.paused:
         return context
     if rollout.stopped:
-        return context.update_record(rollout=None) if _overtaken(model, rollout) else context
+        return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
     if not rollout.undone:
-        before, goal = rollout.goal, goal_of(model.record, model.settings)
+        previous_goal, goal = rollout.goal, goal_of(model.record, model.settings)
         rollout = evolve(rollout, goal=goal)
         manual = model.settings.rolling_update is not RollingUpdate.AUTO
-        if manual and goal != before:
-            stopped = evolve(rollout, goal=before, stopped=OTHER_FLAGS)
-            return _without_marks(context).update_record(rollout=stopped)
+        if manual and goal != previous_goal:
+            stopped = evolve(rollout, goal=previous_goal, stopped=OTHER_FLAGS)
+            return _clear_update_marks(context).update_record(rollout=stopped)
         context = context.update_record(rollout=rollout)
-    if trouble := _trouble(model):
-        stopped = evolve(rollout, stopped=trouble)
-        return _without_marks(context).update_record(rollout=stopped)
-    if _changing(model):
-        return context if _still_differs(model) else _without_marks(context)
+    if stop_reason := _reason_to_stop(model):
+        stopped = evolve(rollout, stopped=stop_reason)
+        return _clear_update_marks(context).update_record(rollout=stopped)
+    if _update_in_progress(model):
+        return context if _update_still_needed(model) else _clear_update_marks(context)
     if model.phase != "healthy" or launch_blocker(model) is not None:
         return context
-    member = _next(model, context.now)
+    member = _next_member(model, context.now)
     if member is None:
-        over = evolve(rollout, stopped=UNDONE) if rollout.undone else None
-        return context.update_record(rollout=over)
-    settled = next_step_at(model, context.now)
-    if context.now < settled:
-        return context.wake_by(settled)
+        finished = evolve(rollout, stopped=UNDONE) if rollout.undone else None
+        return context.update_record(rollout=finished)
+    settled_at = next_step_at(model, context.now)
+    if context.now < settled_at:
+        return context.wake_by(settled_at)
     if missing_backup(model, context.now) is not None:
         return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
     if backed_up(model, context.now):
-        return _mark(context, member)
+        return _mark_for_update(context, member)
     state = assess(model, context.now)
-    context, waits = wait_for_backup(context, member, state, BEFORE_ROLLOUT_STEP)
-    return context if waits else _mark(context, member)
+    context, must_wait = wait_for_backup(context, member, state, BEFORE_ROLLOUT_STEP)
+    return context if must_wait else _mark_for_update(context, member)
 
 
 def next_step_at(model: Model, now: float) -> float:
-    """The earliest time for the next step: the cluster must have been healthy for a while."""
+    """Return when the cluster will have been healthy for long enough to update the next member."""
     healthy_since = model.phase_since if model.phase == "healthy" else now
     return healthy_since + model.settings.rollout_settle
 
 
-def _changing(model: Model) -> bool:
-    """Whether a member is being updated."""
+def _update_in_progress(model: Model) -> bool:
+    """Return whether the rollout has marked a member for a restart or a replacement."""
     return any(BY_ROLLOUT in (m.renewal, m.leaving) for m in model.record.members)
 
 
-def _still_differs(model: Model) -> bool:
-    """Whether a member being updated differs from the flags, which may have been taken back, or is
-    on its way out already."""
-    left = outdated(model)
+def _update_still_needed(model: Model) -> bool:
+    """Return whether a marked member still differs from the flags, or is already being removed.
+
+    It no longer differs if the operator has reverted the flags.
+    """
+    outdated_names = outdated(model)
     marked = [m for m in model.record.members if BY_ROLLOUT in (m.renewal, m.leaving)]
-    return any(m.name in left or m.step is Step.REMOVING for m in marked)
+    return any(m.name in outdated_names or m.step is Step.REMOVING for m in marked)
 
 
-def _next(model: Model, now: float) -> Member | None:
-    """The member to update next; None if all are up to date."""
-    left = outdated(model)
-    waiting = [member for member in voters(model.record) if member.name in left]
+def _next_member(model: Model, now: float) -> Member | None:
+    """Return the member to update next, or None if all are up to date."""
+    outdated_names = outdated(model)
+    waiting = [member for member in voters(model.record) if member.name in outdated_names]
     return in_turn(waiting, assess(model, now))[0] if waiting else None
 
 
 def missing_backup(model: Model, now: float) -> Reason | None:
-    """Why the next member is not updated, if that is for want of a backup.  Undoing a rollout does
-    not depend on one: it may be what made them fail."""
+    """Return a reason if the next update waits for a backup, or else None.
+
+    An undo never waits for a backup, because the rollout may be what made backups fail.
+    """
     rollout = model.record.rollout
     if rollout is None or rollout.paused or rollout.stopped or model.phase != "healthy":
         return None
-    if rollout.undone or rollout.without_backup or _changing(model) or backed_up(model, now):
+    if (
+        rollout.undone
+        or rollout.without_backup
+        or _update_in_progress(model)
+        or backed_up(model, now)
+    ):
         return None
-    if (member := _next(model, now)) is None:
+    if (member := _next_member(model, now)) is None:
         return None
     code = Code.ROLLOUT_NEEDS_BACKUP if model.backups.failures else Code.WAITING_FOR_BACKUP
     return Reason(code, member=member.name)
 
 
-def _overtaken(model: Model, stopped: Rollout) -> bool:
-    """Whether the flags have changed since the rollout stopped, and all members match them."""
-    wanted = goal_of(model.record, model.flags or model.settings)
-    return stopped.stopped != OTHER_FLAGS and stopped.goal != wanted and not outdated(model)
+def _is_obsolete(model: Model, rollout: Rollout) -> bool:
+    """Return whether the flags have changed since `rollout` stopped, and all members match them.
+
+    A rollout that stopped because a scheduler with other flags took over is never obsolete.
+    """
+    current_goal = goal_of(model.record, model.flags or model.settings)
+    return rollout.stopped != OTHER_FLAGS and rollout.goal != current_goal and not outdated(model)
 
 
-def _mark(context: Context, member: Member) -> Context:
-    """Record that `member` is the next to be restarted or replaced.
+def _mark_for_update(context: Context, member: Member) -> Context:
+    """Save that `member` is the next to be restarted or replaced.
 
-    If it is for another reason already, that stays on record: it outlives a rollout that stops.
+    If it is already marked for another reason, that reason stays, because it must outlast a rollout
+    that stops.
     """
     model = context.model
     wanted = current_launch_config(model.record, model.settings)
-    elsewhere = needs_replacement(model, member, wanted) or planned_restart_blocker(
+    must_replace = needs_replacement(model, member, wanted) or planned_restart_blocker(
         model.record, member
     )
-    if elsewhere:
-        why = member.leaving if member.leaves_alone else BY_ROLLOUT
-        return context.update_member(evolve(member, leaving=why))
+    if must_replace:
+        reason = member.leaving if member.leaves_alone else BY_ROLLOUT
+        return context.update_member(evolve(member, leaving=reason))
     return context.update_member(evolve(member, renewal=member.renewal or BY_ROLLOUT))
 
 
-def _without_marks(context: Context) -> Context:
-    """Leave all members as they are from now on."""
+def _clear_update_marks(context: Context) -> Context:
+    """Cancel the restarts and replacements of the rollout, unless a task is already being
+    killed."""
     for member in context.model.record.members:
         if context.model.ending(member):
             continue  # its task is already being killed
@@ -211,30 +217,33 @@ def _without_marks(context: Context) -> Context:
     return context
 
 
-def _trouble(model: Model) -> str:
-    """Why the rollout has to stop: a member did not come back, and undoing the rollout may help; or
-    the rollout being undone can't be.  "" when all is well."""
+def _reason_to_stop(model: Model) -> str:
+    """Return why the rollout must stop, or "" if it may continue.
+
+    It stops when a member does not come back, and an undo may then help.  An undo stops when it is
+    no longer possible.
+    """
     rollout = model.record.rollout
     if rollout is not None and rollout.undone:
         return str(undo_blocker(model) or "")
-    if model.attempts.failures >= TRIES and model.attempts.last_failure:
+    if model.attempts.failures >= MAX_FAILED_NEW_MEMBERS and model.attempts.last_failure:
         return sentence([model.attempts.last_failure[0]])
     for member in model.record.members:
-        # It was restarted on its data, and has ended again.
-        leaves = member.name == departing(model.record)
-        if member.name in model.restarts and model.ended(member) and not leaves:
+        # Stop if a member was restarted with its data, and has exited again.
+        is_leaving = member.name == departing(model.record)
+        if member.name in model.restarts and model.ended(member) and not is_leaving:
             return sentence([of_an_end(member.name, model.tasks[member.tasks[-1].id])])
     return ""
 
 
-def _begin_by_itself(context: Context) -> Context:
-    """With -rolling-update=auto, unless the same rollout has failed before."""
+def _start_automatically(context: Context) -> Context:
+    """Start a rollout if -rolling-update is auto, unless one with the same goal has stopped."""
     model = context.model
     rollout = model.record.rollout
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":
         return context
     if rollout is not None:
-        wanted = goal_of(model.record, model.flags or model.settings)
-        if not rollout.stopped or rollout.goal == wanted:
+        current_goal = goal_of(model.record, model.flags or model.settings)
+        if not rollout.stopped or rollout.goal == current_goal:
             return context
     return context if rollout_blocker(model) else begin(context)

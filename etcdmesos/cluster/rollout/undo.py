@@ -1,4 +1,12 @@
-"""TODO."""
+"""This module undoes a rollout: members get the launch config that most of them had before it.
+
+During an undo, `Model.settings` holds the former settings for every launch, and `Model.flags` holds
+the scheduler's own.  The members are then chosen and updated as in any other rollout.
+
+The former settings stay in force after the undo, and also after a rollout that stopped by itself.
+Otherwise the next new member would fail because of the same flags.  They apply until another
+rollout starts, or the schedulers get other flags.
+"""
 
 from __future__ import annotations
 
@@ -24,22 +32,23 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 
 UNDONE = "it was undone"
-"""`Rollout.stopped` once it is undone.  It is on record, so it never changes."""
+"""This is `Rollout.stopped` after a completed undo.  It is stored, so the text must not change."""
 
 
 OTHER_FLAGS = "a scheduler with other flags or programs took over"
-"""The same.  It may be a standby that was forgotten, which would change members back and call that
-the rollout; so this stays until the operator gives another order."""
+"""This is another stored value of `Rollout.stopped`.  The new scheduler may be a standby that the
+operator forgot to update.  It would revert the members and report that as the rollout, so the
+rollout stays stopped until the operator's next request."""
 
 
-BY_FLAGS = ("volume", "tls", "authority")
-"""What a rollout can't change back."""
+NOT_UNDOABLE = ("volume", "tls", "authority")
+"""An undo cannot change these entries of the launch config.  Only the schedulers' flags can."""
 
 
 def usual(record: Record) -> Mapping[str, str]:
-    """What most members were launched with; empty when that is not known."""
-    known = [m.given for m in voters(record) if m.given]
-    counts = Counter(tuple(sorted(without(one, MACHINE).items())) for one in known)
+    """Return the most common launch config among the voters, or an empty one if none is known."""
+    launch_configs = [m.given for m in voters(record) if m.given]
+    counts = Counter(tuple(sorted(without(config, MACHINE).items())) for config in launch_configs)
     return dict(counts.most_common(1)[0][0]) if counts else {}
 
 
@@ -51,19 +60,22 @@ def undo_blocker(model: Model) -> Reason | None:
             "there is no rollout: to undo a completed rollout, start the schedulers with the "
             "previous flags, then start a rollout"
         )
-    flags, had = model.flags or model.settings, rollout.former
-    if not had:
+    flags, former_config = model.flags or model.settings, rollout.former
+    if not former_config:
         return refusal("the members' settings before this rollout are unknown")
-    now = current_launch_config(model.record, flags)
-    if changed := [name for name in BY_FLAGS if had.get(name, "") != now[name]]:
+    current_config = current_launch_config(model.record, flags)
+    if changed := [
+        name for name in NOT_UNDOABLE if former_config.get(name, "") != current_config[name]
+    ]:
         names = " and ".join(changed)
         return refusal(f"{names} can only be rolled back with the schedulers' flags")
-    if (artifacts := _former_programs(flags, had)) is None:
+    if (artifacts := _former_artifacts(flags, former_config)) is None:
         return refusal(
-            f"this scheduler has not kept etcd {had['etcd']} and executor {had['executor']} "
+            f"this scheduler has not kept etcd {former_config['etcd']} "
+            f"and executor {former_config['executor']} "
             "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
-    former = _former_settings(model.record, flags, had, artifacts)
+    former = _former_settings(model.record, flags, former_config, artifacts)
     reason = launch_blocker(evolve(model, settings=former))
     if reason is not None and reason.code is Code.ETCD_TOO_OLD:
         return refusal(
@@ -74,24 +86,28 @@ def undo_blocker(model: Model) -> Reason | None:
 
 
 def follow(context: Context) -> Context:
-    """Have members launched with the former settings or by the flags, as the record says."""
+    """Switch `Model.settings` between the flags and the former settings, as the record requires."""
     model = context.model
-    back = _leads_back(model)
-    if back is (model.flags is not None):
+    needs_former = _needs_former_settings(model)
+    if needs_former is (model.flags is not None):
         return context
     if model.flags is not None:
         return context.update(settings=model.flags, flags=None)
     rollout = model.record.rollout
     assert rollout is not None
-    artifacts = _former_programs(model.settings, rollout.former)
+    artifacts = _former_artifacts(model.settings, rollout.former)
     if artifacts is None:
         return context  # only another scheduler has them; `plan_rollout` stops the rollout
     former = _former_settings(model.record, model.settings, rollout.former, artifacts)
     return context.update(settings=former, flags=model.settings)
 
 
-def _leads_back(model: Model) -> bool:
-    """Whether members are launched with the former settings."""
+def _needs_former_settings(model: Model) -> bool:
+    """Return whether members must be launched with their settings from before the rollout.
+
+    That is so during an undo.  It is also so after the rollout has stopped, while the flags are the
+    same and an undo is possible.
+    """
     rollout = model.record.rollout
     if rollout is None or not rollout.stopped:
         return rollout is not None and rollout.undone
@@ -100,41 +116,48 @@ def _leads_back(model: Model) -> bool:
 
 
 def goal_of(record: Record, settings: Settings) -> str:
-    """What members get by these settings in the end, in one line: a rollout to a goal that failed
-    is not begun again by itself."""
-    told = _launch_config(settings, etcd_options(record, settings), configured_tls_mode(settings))
-    return " ".join(f"{name}={value}" for name, value in told.items())
+    """Return the launch config that a rollout with `settings` aims at, as one line of text.
+
+    The record stores it, so that a rollout that failed is not started again automatically.
+    """
+    launch_config = _launch_config(
+        settings, etcd_options(record, settings), configured_tls_mode(settings)
+    )
+    return " ".join(f"{name}={value}" for name, value in launch_config.items())
 
 
 def by_flags(model: Model) -> Model:
-    """`model` as the next rollout sees it, if none is under way: with the schedulers' flags."""
+    """Return `model` with the scheduler's own flags as its settings, as a new rollout would see it.
+
+    While a rollout or an undo is in progress, return `model` unchanged.
+    """
     rollout = model.record.rollout
     if model.flags is None or (rollout is not None and not rollout.stopped):
         return model
     return evolve(model, settings=model.flags, flags=None)
 
 
-def _former_programs(flags: Settings, had: Mapping[str, str]) -> Artifacts | None:
-    """The programs that `had` names, if this scheduler still offers them."""
+def _former_artifacts(flags: Settings, former_config: Mapping[str, str]) -> Artifacts | None:
+    """Return the etcd and executor programs of `former_config`, if this scheduler has kept them."""
     for artifacts in (flags.artifacts, *flags.artifacts.kept):
-        if program_versions(artifacts).items() <= had.items():
+        if program_versions(artifacts).items() <= former_config.items():
             return artifacts
     return None
 
 
 def _former_settings(
-    record: Record, flags: Settings, had: Mapping[str, str], artifacts: Artifacts
+    record: Record, flags: Settings, former_config: Mapping[str, str], artifacts: Artifacts
 ) -> Settings:
-    """`flags`, but with the former values in `had`."""
+    """Return the settings `flags` with the values of `former_config` in place of the new ones."""
     return evolve(
         flags,
         artifacts=artifacts,
-        cpus=float(had["cpus"]),
-        memory=float(had["mem"]),
-        disk=float(had["disk"]),
-        quota_bytes=int(had["quota-backend-bytes"]),
-        etcd_options=options_at_launch(record, had),
-        task_user=had["user"],
-        container_image=had.get("image", ""),
-        plain_metrics=had.get("metrics", "") != "",
+        cpus=float(former_config["cpus"]),
+        memory=float(former_config["mem"]),
+        disk=float(former_config["disk"]),
+        quota_bytes=int(former_config["quota-backend-bytes"]),
+        etcd_options=options_at_launch(record, former_config),
+        task_user=former_config["user"],
+        container_image=former_config.get("image", ""),
+        plain_metrics=former_config.get("metrics", "") != "",
     )
