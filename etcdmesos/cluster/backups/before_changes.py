@@ -75,9 +75,9 @@ def backup_awaited(model: Model, now: float) -> Reason | None:
 def wait_no_more(context: Context) -> Context:
     """Forget the removal that waited for a backup, so that the next removal waits again."""
     view = context.model.backups
-    return (
-        context if view.preceding is None else context.update(backups=evolve(view, preceding=None))
-    )
+    if view.preceding is None:
+        return context
+    return context.update(backups=evolve(view, preceding=None))
 
 
 def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
@@ -89,7 +89,8 @@ def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
 
 def _has_recent_backup(model: Model, now: float) -> bool:
     """Return whether a backup of this cluster began at most `FRESH` seconds ago."""
-    view, cluster_id = model.backups, model.record.cluster_id
+    view = model.backups
+    cluster_id = model.record.cluster_id
     started_at = view.last_begun
     if view.last is not None and view.last.cluster_id == cluster_id and started_at is not None:
         return now - started_at <= FRESH

@@ -44,7 +44,8 @@ def plan_change_log(context: Context) -> Context:
 def _plan_follower(context: Context) -> Context:
     """Run a step of the follower if the cluster has changed, or if the follower's timer is due."""
     model = context.model
-    situation, wake_at = _situation_for_follower(model, context.now), model.follower_wakes_at
+    situation = _situation_for_follower(model, context.now)
+    wake_at = model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=changed(model.follower, {"situation": situation}))
     elif wake_at is None or context.now < wake_at:
@@ -57,7 +58,8 @@ def _plan_saving_hash(context: Context) -> Context:
 
     The hash of a single member is not stored, because it could not prove that the log is wrong.
     """
-    model, view, base = context.model, context.model.comparison, context.model.follower.base
+    model, view = context.model, context.model.comparison
+    base = model.follower.base
     agreed = view.last.agreed if len(view.last.agreeing) > 1 else None
     if base is None or agreed is None or agreed == view.stored or not model.in_charge:
         return context
@@ -116,7 +118,9 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 def _situation_for_follower(model: Model, now: float) -> Situation:
     """Return the facts about the cluster and its backups that the follower needs."""
-    newest_first, state, view = base_backups(model), assess(model, now), model.backups
+    newest_first = base_backups(model)
+    state = assess(model, now)
+    view = model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
         interval=model.settings.change_log,

@@ -36,10 +36,11 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.statemachine.context import event_of
 
-CHECK_INTERVAL_SECONDS, RETRY_SECONDS = 60.0, 15.0
-"""Seconds until the next check, and the same if the target has failed."""
+CHECK_INTERVAL_SECONDS = 60.0
+RETRY_SECONDS = 15.0
+"""The target is read again this soon after it has failed, or has lacked known backups."""
 REPORT_AFTER_FAILURES = 3
-"""The operator is told after this many checks in a row could not be run."""
+"""A problem is reported after this many checks in a row could not be run."""
 MAX_REPAIR_BACKUPS = 2
 """No more backups are requested after this many in a row have not repaired a fault."""
 
@@ -79,7 +80,9 @@ def _must_wait(model: Model, now: float) -> bool:
 
 def take_restorable(context: Context) -> Context:
     """Apply the result of a check, unless this scheduler has changed the target since it began."""
-    event, check, model = event_of(context, RestorableChecked), context.ended, context.model
+    event = event_of(context, RestorableChecked)
+    check = context.ended
+    model = context.model
     known_catalogue = model.backups.catalogue
     if not isinstance(check, CheckRestorable) or known_catalogue is None or model.checks.outdated:
         return context
@@ -106,7 +109,8 @@ def _update_follower_logs(
     follower, base = context.model.follower, context.model.follower.base
     if any(follower.older.get(name, runs) != runs for name, runs in event.logs.items()):
         follower = follower.without_older(follower.older)  # other folders may have changed, too
-    follower, remains = follower.with_older(event.logs), event.logs.get(check.newest, ())
+    follower = follower.with_older(event.logs)
+    remains = event.logs.get(check.newest, ())
     if base and base.name == check.newest and check.stored and lacks(remains, base, check.stored):
         follower = follower.with_remains(check.stored, remains)
     return context.update(follower=follower, follower_wakes_at=context.now)
@@ -172,7 +176,8 @@ def note_new_backup(context: Context) -> Context:
 
 def take_check_failure(context: Context, _command: Command) -> Context:
     """Count a check that could not be run, and retry soon.  It does not show that data is lost."""
-    failures, failure = context.model.checks.failures + 1, getattr(context.event, "reason", "")
+    failures = context.model.checks.failures + 1
+    failure = getattr(context.event, "reason", "")
     return _update_checks(
         context, due_at=context.now + RETRY_SECONDS, failures=failures, failure=failure
     )

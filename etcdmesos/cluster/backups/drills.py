@@ -24,13 +24,15 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
-FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS = 60.0, 3600.0
-"""Seconds until a drill that could not be run is tried again; the wait doubles."""
+FIRST_RETRY_SECONDS = 60.0
+"""A drill that could not be run is retried after this delay, which doubles with each failure."""
+MAX_RETRY_SECONDS = 3600.0
 
 
 def plan_drills(context: Context) -> Context:
     """Store the last drill's result at the target, or start the next drill if it is due."""
-    model, view, settings = context.model, context.model.drills, context.model.settings.backups
+    model, view = context.model, context.model.drills
+    settings = model.settings.backups
     if settings is None or not settings.drill_interval or model.backups.catalogue is None:
         return context
     if view.last is not None and not view.saved:
@@ -75,8 +77,10 @@ def take_drill(context: Context) -> Context:
     If the backup itself was bad, another member is preferred for the next one.  If the change log
     did not match, it becomes suspect.
     """
-    drill, model = event_of(context, BackupDrilled).drill, context.model
-    previous, backup = last_drill(model), installation(model).by_name.get(drill.backup)
+    drill = event_of(context, BackupDrilled).drill
+    model = context.model
+    previous = last_drill(model)
+    backup = installation(model).by_name.get(drill.backup)
     if backup is None or model.backups.catalogue is None:
         return context
     context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)

@@ -28,8 +28,10 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.statemachine.context import event_of
 
-RETRY_SECONDS, REFRESH_SECONDS = 10.0, 60.0
-"""Seconds between two readings of the target before a bootstrap: until one succeeds, and later."""
+RETRY_SECONDS = 10.0
+"""Before a bootstrap, the target is read this often until a read succeeds."""
+REFRESH_SECONDS = 60.0
+"""After a read has succeeded, the target is read this often until the bootstrap."""
 MARK_TIMEOUT_SECONDS = 15.0
 """Uninstalling or forgetting a cluster waits at most this long for its marker to be stored."""
 
@@ -57,7 +59,8 @@ def take_mark_outcome(context: Context, command: Command) -> Context:
 
 def look_for_timelines(context: Context) -> Context:
     """Read the backup target before a new cluster is bootstrapped, restored or adopted."""
-    model, now, view = context.model, context.now, context.model.backups
+    model, now = context.model, context.now
+    view = model.backups
     if model.settings.backups is None or not (
         awaits(model.record, Origin.EMPTY) or awaits_flag(model)
     ):

@@ -19,8 +19,10 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
     The result of this scheduler's last drill is added to it.
     """
-    model, names = context.model, {backup.name for backup in catalogue.backups}
-    last_backup, drill = model.backups.last, model.drills.last
+    model = context.model
+    names = {backup.name for backup in catalogue.backups}
+    last_backup = model.backups.last
+    drill = model.drills.last
     last_backup = last_backup if last_backup and last_backup.name in names else None
     drill = drill if drill and drill.backup in names else None
     if drill is not None:
@@ -45,7 +47,8 @@ def note_target(context: Context) -> Context:
     model = context.model
     if model.backups.catalogue is None or not model.in_charge:
         return context
-    record, newest = with_protections(model.record, model), newest_with_quorum(model)
+    record = with_protections(model.record, model)
+    newest = newest_with_quorum(model)
     if newest not in ("", notes_of(record).newest_backup) and not missing_backups(model):
         record = with_notes(record, newest_backup=newest, backups_unknown=False)
     return context if record is model.record else context.update(record=record)

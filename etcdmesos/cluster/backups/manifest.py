@@ -61,7 +61,8 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
         return _undo_purpose(model, reseed.point)
     if run.survivor or run.before_restore:
         return ""
-    restore, view = model.restore_prepared(), model.backups
+    restore = model.restore_prepared()
+    view = model.backups
     requested_at, restore_point = (restore.saving_since, restore.point) if restore else (None, None)
     if (
         restore_point is None

@@ -33,10 +33,12 @@ def take_catalogue(context: Context) -> Context:
     settings = context.model.settings.backups
     if settings is None:
         return context
-    catalogue, view = event_of(context, e.CatalogueRead).catalogue, context.model.backups
+    catalogue = event_of(context, e.CatalogueRead).catalogue
+    view = context.model.backups
     if _hides_needed_backups(context, catalogue):
         return look_again_soon(context)
-    context, due_at = note_catalogue(context, catalogue), view.due_at
+    context = note_catalogue(context, catalogue)
+    due_at = view.due_at
     if not view.failures and view.run is None and not context.model.checks.lost:
         due_at = _next_backup_at(context, settings, catalogue)
         if view.catalogue is not None:
@@ -74,7 +76,8 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
 
 def take_upload_target(context: Context) -> Context:
     """Start the sending stage once the target is ready, or abandon an upload that is not needed."""
-    event, run = event_of(context, e.UploadPrepared), context.model.backups.run
+    event = event_of(context, e.UploadPrepared)
+    run = context.model.backups.run
     if run is None or run.stage is not BackupStage.OPENING:
         return context.emit(c.AbandonBackup(name=event.name, way=event.way))
     view = evolve(context.model.backups, opened_at=context.now)
@@ -169,7 +172,8 @@ def _run_has_name(run: BackupRun | None, name: str) -> bool:
 
 def take_backup_report(context: Context) -> Context:
     """Apply an executor's report about the backup in progress, and ignore other messages."""
-    event, run = event_of(context, e.ExecutorSaid), context.model.backups.run
+    event = event_of(context, e.ExecutorSaid)
+    run = context.model.backups.run
     if run is None or run.stage is not BackupStage.SENDING:
         return context
     try:

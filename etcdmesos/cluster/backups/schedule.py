@@ -132,12 +132,10 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
         return _set_waiting_since(context, None)  # a probe will show when there is one
     since = context.now if view.wanted_since is None else view.wanted_since
     context, must_wait = wait_for_comparison(context, since)
-    if (
-        model.settings.change_log
-        and _known_users(model) is None
-        and context.now < since + USERS_TIMEOUT_SECONDS
-    ):
-        context, must_wait = context.wake_by(since + USERS_TIMEOUT_SECONDS), True
+    users_deadline = since + USERS_TIMEOUT_SECONDS
+    if model.settings.change_log and _known_users(model) is None and context.now < users_deadline:
+        context = context.wake_by(users_deadline)
+        must_wait = True
     if must_wait:
         return _set_waiting_since(context, since)
     size = size_of(model, member)

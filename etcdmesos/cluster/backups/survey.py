@@ -19,8 +19,8 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
 FOLDERS_PER_BATCH = 16
-BATCH_PAUSE_SECONDS, RETRY_SECONDS = 0.2, 30.0
-"""Seconds until the next batch, and the same after a failure."""
+BATCH_PAUSE_SECONDS = 0.2
+RETRY_SECONDS = 30.0
 
 
 def unlisted_logs(model: Model) -> tuple[str, ...]:

@@ -64,7 +64,8 @@ def rollout_blocker(model: Model) -> Reason | None:
 def begin(context: Context, *, without_backup: bool = False) -> Context:
     """Save a new rollout in the record, and launch members with the current flags from now on."""
     model = by_flags(context.model)
-    goal, previous = goal_of(model.record, model.settings), model.record.rollout
+    goal = goal_of(model.record, model.settings)
+    previous = model.record.rollout
     former = usual(model.record)
     if previous is not None and previous.goal == goal and previous.former:
         former = previous.former  # an earlier try has already updated some members
@@ -99,10 +100,12 @@ def plan_rollout(context: Context) -> Context:
     if rollout.stopped:
         return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
     if not rollout.undone:
-        previous_goal, goal = rollout.goal, goal_of(model.record, model.settings)
+        previous_goal = rollout.goal
+        goal = goal_of(model.record, model.settings)
         rollout = evolve(rollout, goal=goal)
         manual = model.settings.rolling_update is not RollingUpdate.AUTO
         if manual and goal != previous_goal:
+            # A scheduler with other flags has taken over, perhaps a standby that was forgotten.
             stopped = evolve(rollout, goal=previous_goal, stopped=OTHER_FLAGS)
             return _clear_update_marks(context).update_record(rollout=stopped)
         context = context.update_record(rollout=rollout)

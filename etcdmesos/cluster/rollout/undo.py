@@ -60,7 +60,8 @@ def undo_blocker(model: Model) -> Reason | None:
             "there is no rollout: to undo a completed rollout, start the schedulers with the "
             "previous flags, then start a rollout"
         )
-    flags, former_config = model.flags or model.settings, rollout.former
+    flags = model.flags or model.settings
+    former_config = rollout.former
     if not former_config:
         return refusal("the members' settings before this rollout are unknown")
     current_config = current_launch_config(model.record, flags)
