@@ -48,8 +48,7 @@ SUSPENDED_AFTER_SECONDS = 1.0
 
 
 def plan_bootstrap(context: Context) -> Context:
-    """Collect offers and launch all members, or abandon the current attempt if it cannot
-    succeed."""
+    """Collect offers and launch all members, or abandon an attempt that cannot succeed."""
     members = context.model.record.members
     if not members:
         return _collect_offers(context)

@@ -136,8 +136,7 @@ def _launch_learner(context: Context, member: Member, place: Place, listing: Mem
 def _continue_promotion(
     context: Context, change: Change, listing: MemberList, state: Assessment
 ) -> Context:
-    """Complete a promotion once etcd lists a voter.  Until then retry, unless the learner
-    failed."""
+    """Complete a promotion once etcd lists a voter, or retry it unless the learner failed."""
     model = context.model
     member = model.record.member(change.member)
     entry = listing.entry(change.id)

@@ -80,8 +80,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
 
 
 def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
-    """Return the external member to add next, or None while another member joins, leaves or
-    fails."""
+    """Return the external member to add next, or None until the other members are stable."""
     record = model.record
     settled = learner(record) is None and len(record.members) <= record.target_size
     if record.move is None or not settled or len(state.agreeing) < len(record.members):

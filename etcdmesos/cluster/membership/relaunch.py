@@ -64,8 +64,10 @@ def plan_restarts(context: Context) -> Context:
 
 
 def restart_seed(context: Context) -> Context:
-    """Restart a seed whose task has exited with its data, because clients may have written to
-    it."""
+    """Restart an exited seed with its data, because clients may have written to it.
+
+    The seed is the first member of the cluster that a reseed or restore creates.
+    """
     return context if seed_of(context.model.record) is None else plan_restarts(context)
 
 

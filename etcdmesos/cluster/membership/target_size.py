@@ -14,8 +14,7 @@ from etcdmesos.cluster.state.settings import Settings
 
 
 def with_size_given(record: Record, settings: Settings) -> Record:
-    """Return `record` with -cluster-size as its target size, unless that value was applied
-    before."""
+    """Return `record` with -cluster-size as its target size, if that value is new."""
     applied_sizes = record.sizes_given or (record.target_size,)
     if settings.cluster_size_given and settings.cluster_size not in applied_sizes:
         size = settings.cluster_size

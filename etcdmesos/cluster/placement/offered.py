@@ -59,8 +59,7 @@ def places_for(model: Model, offers: Sequence[Offer], count: int, now: float) ->
 
 
 def room(model: Model, count: int, now: float, skipped_agents: Collection[str] = ()) -> int:
-    """Return how many of `count` new members fit into the held offers, except on
-    `skipped_agents`."""
+    """Return how many of `count` new members fit on the agents that are not skipped."""
     offers = [offer for offer in usable(model, now) if offer.agent_id not in skipped_agents]
     return places.room(offers, count, model.settings, _staying_members(model))
 
@@ -92,8 +91,7 @@ def _staying_members(model: Model) -> tuple[Member, ...]:
 
 
 def _agents_of_leaving_members(model: Model) -> frozenset[str]:
-    """Return the agents that cannot take a new member, because a leaving member still runs
-    there."""
+    """Return the agents that cannot take a new member until a leaving member has gone."""
     if not model.settings.single_instance_per_agent:
         return frozenset()
     return frozenset(member.agent_id for member in model.record.members if member.leaving)

@@ -232,8 +232,7 @@ def shortage(offers: Iterable[Offer], settings: Settings) -> str:
 
 
 def lacking(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
-    """Return, for each agent of `offers` without room for a member, a text that says what it
-    lacks."""
+    """Return, by agent ID, a text that says what the agent lacks for a member, if anything."""
     missing = {}
     for agent, pool in _pools_by_agent(offers).items():
         if _capacity(pool.resources, settings):

@@ -81,8 +81,7 @@ class Labels:
 
     @classmethod
     def of(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """Parse a task's labels.  Return None unless it is a member of this cluster and
-        framework."""
+        """Parse the labels of a member of this cluster and framework, or else return None."""
         texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
         parsed = cls(texts=texts)
         try:
