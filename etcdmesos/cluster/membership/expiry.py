@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership.planned_restart import end_task
+from etcdmesos.cluster.membership.planned_restart import stop_for_restart
 from etcdmesos.cluster.queries.expiry import answers, expired_at, expired_voters
 from etcdmesos.cluster.queries.members import refuses_status
 from etcdmesos.cluster.queries.quorum import voters
@@ -28,7 +28,7 @@ def restart_expired(context: Context) -> Context:
     for member in expired_voters(model, now):
         if not model.ending(member) and gate.allows(model, StopTask.of(member.tasks[-1]), now):
             marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
-            return end_task(context.update_member(marked), marked)
+            return stop_for_restart(context.update_member(marked), marked)
     return context
 
 

@@ -1,4 +1,9 @@
-"""TODO."""
+"""This module moves etcd's leadership to another member.
+
+That is done when the operator requests it, and before the leader is removed or restarted.  A
+transfer takes milliseconds, while an election takes a second or more.  It is not saved in the
+record, because the cluster serves whichever member leads.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +18,20 @@ from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, HandoverView, Model
 from etcdmesos.cluster.state.record import Member, Step
 
-TRIES = 3
-"""After this many failures the leader is stopped all the same, and the others elect a new one."""
+MAX_TRANSFER_ATTEMPTS = 3
+"""After this many failed transfers the leader is stopped anyway, and the others elect a new one."""
 
 
 def successor(model: Model, state: Assessment, now: float) -> Member | None:
-    """The best next leader; None if no follower can lead."""
-    return next(iter(successors(model, state, now)), None)
+    """Return the best follower to become the leader, or None if no follower can lead."""
+    return next(iter(ranked_successors(model, state, now)), None)
 
 
-def successors(model: Model, state: Assessment, now: float) -> list[Member]:
-    """The followers that can lead, the best first: one that is to stay, has no slow disk, and has
-    applied the most."""
+def ranked_successors(model: Model, state: Assessment, now: float) -> list[Member]:
+    """Return the followers that can become the leader, best first.
+
+    The best one is not leaving, has no slow disk, and has applied the most log entries.
+    """
     followers = [
         member
         for member in model.record.members
@@ -36,11 +43,12 @@ def successors(model: Model, state: Assessment, now: float) -> list[Member]:
     ]
     return sorted(
         followers,
-        key=lambda m: (bool(m.leaving), model.view(m.name).disk.slow, -_applied(model, m)),
+        key=lambda m: (bool(m.leaving), model.view(m.name).disk.slow, -_applied_index(model, m)),
     )
 
 
-def _applied(model: Model, member: Member) -> int:
+def _applied_index(model: Model, member: Member) -> int:
+    """Return the member's last known applied index, or 0 if it has not answered."""
     latest = model.view(member.name).latest
     return latest.applied_index if latest is not None else 0
 
@@ -70,33 +78,37 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
 
 
 def hand_over(context: Context, state: Assessment, member: Member) -> Context:
-    """Make `member` the leader, by a request to the present one: only that can hand over."""
+    """Ask the current leader to transfer its leadership to `member`.  No other member can."""
     leader = next(m for m in context.model.record.members if m.id == state.leader)
     view = evolve(context.model.handover, member=member.name)
     command = MoveLeader(member=member.name, id=member.id, **leader.reached)
     return context.update(handover=view).ask(command)
 
 
-def hand_over_first(context: Context, member: Member, state: Assessment) -> Context | None:
-    """Make another member the leader before `member` is stopped; None when there is nothing to wait
-    for."""
+def transfer_leadership_before_stop(
+    context: Context, member: Member, state: Assessment
+) -> Context | None:
+    """Move the leadership away from `member` before it is stopped.
+
+    Return the context if the caller must wait for a transfer, or None if it may stop the member.
+    """
     model, view = context.model, context.model.handover
-    heard = view.done_at is None or _heard_since(model, state, view.done_at)
-    if model.under_way(MoveLeader) or not heard:
+    leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
+    if model.under_way(MoveLeader) or not leader_is_known:
         return context
-    if member.id != state.leader or view.tries >= TRIES:
+    if member.id != state.leader or view.tries >= MAX_TRANSFER_ATTEMPTS:
         return None
-    following = successor(model, state, context.now)
-    return None if following is None else hand_over(context, state, following)
+    next_leader = successor(model, state, context.now)
+    return None if next_leader is None else hand_over(context, state, next_leader)
 
 
-def _heard_since(model: Model, state: Assessment, moment: float) -> bool:
-    """Whether all members that serve have been probed since then."""
+def _all_probed_since(model: Model, state: Assessment, moment: float) -> bool:
+    """Return whether every member that serves has answered a probe after `moment`."""
     return all(model.view(name).latest_at > moment for name in state.agreeing)
 
 
 def take_handover_outcome(context: Context, _command: Command) -> Context:
-    """Note the result, and probe all members at once to see who leads."""
+    """Count a failed transfer.  After a successful one, probe all members to see which leads."""
     model = context.model
     if isinstance(context.event, CommandDone):
         views = {name: evolve(view, probe_at=context.now) for name, view in model.views.items()}

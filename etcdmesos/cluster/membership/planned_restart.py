@@ -1,4 +1,8 @@
-"""TODO."""
+"""This module stops healthy members, one at a time, so that they restart with the current flags.
+
+`Member.renewal` marks such a member, and says why it restarts.  `relaunch.py` launches the new
+task, as it does for every member that has exited.
+"""
 
 from __future__ import annotations
 
@@ -34,28 +38,31 @@ def planned_restart_blocker(record: Record, member: Member) -> Reason | None:
     return None
 
 
-def next_to_end(model: Model, state: Assessment, now: float) -> Member | None:
-    """The next member to restart, the leader last; None when none is due yet."""
+def next_member_to_stop(model: Model, state: Assessment, now: float) -> Member | None:
+    """Return the next voter to stop for a planned restart, or None if none may be stopped now."""
     record = model.record
-    wanted = [m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)]
-    member = next(iter(in_turn(wanted, state)), None)
+    marked = [m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)]
+    member = next(iter(in_turn(marked, state)), None)
     if member is None or model.ending(member) or model.ended(member):
         return None
     return member if gate.allows(model, StopTask.of(member.tasks[-1]), now) else None
 
 
 def in_turn(members: Iterable[Member], state: Assessment) -> list[Member]:
-    """`members` as they are changed one by one: the oldest first, and the leader last."""
+    """Sort `members` in the order in which they are changed: oldest first, and the leader last."""
     return sorted(members, key=lambda member: (member.id == state.leader, member.number))
 
 
-def end_task(context: Context, member: Member) -> Context:
-    """Kill its task.  `renewal` is saved, so a scheduler that takes over does the same."""
+def stop_for_restart(context: Context, member: Member) -> Context:
+    """Kill the task of `member`, which must be marked for a restart.
+
+    The mark (`renewal`) is saved, so a scheduler that takes over continues the restart.
+    """
     # Earlier failures say nothing about the new task.
     context = context.update(restarts=without(context.model.restarts, member.name))
     return stop_tasks(context, [member])
 
 
-def renewed(member: Member) -> Member:
-    """`member` in its next task."""
+def without_restart_mark(member: Member) -> Member:
+    """Return `member` without the mark that requested its restart."""
     return evolve(member, renewal="")

@@ -18,9 +18,9 @@ from etcdmesos.cluster.membership.changes import (
     request_add_learner,
     request_member_list,
 )
-from etcdmesos.cluster.membership.leader_transfer import hand_over_first
+from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
 from etcdmesos.cluster.membership.next_change import Blocked, next_change, should_add_learner
-from etcdmesos.cluster.membership.planned_restart import end_task, next_to_end
+from etcdmesos.cluster.membership.planned_restart import next_member_to_stop, stop_for_restart
 from etcdmesos.cluster.membership.removal import forget
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
 from etcdmesos.cluster.migration.members import outsider
@@ -127,7 +127,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
         and (upcoming.planned or upcoming.member.corrupt)
     ):
         # The member may be the leader, so move the leadership away before it is removed.
-        transferring = hand_over_first(context, upcoming.member, state)
+        transferring = transfer_leadership_before_stop(context, upcoming.member, state)
         if transferring is not None:
             return transferring
     if not (isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming)):
@@ -152,8 +152,10 @@ def _next_step(context: Context, state: Assessment) -> Context:
         case Blocked(until=float(until)):
             return context.wake_by(until)
         # A planned restart begins only when no membership change is needed.
-        case None if (member := next_to_end(model, state, context.now)) is not None:
-            return hand_over_first(context, member, state) or end_task(context, member)
+        case None if (member := next_member_to_stop(model, state, context.now)) is not None:
+            return transfer_leadership_before_stop(context, member, state) or stop_for_restart(
+                context, member
+            )
         case _:
             return context
 

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.membership.absence import missed_anew
-from etcdmesos.cluster.membership.planned_restart import renewed
+from etcdmesos.cluster.membership.planned_restart import without_restart_mark
 from etcdmesos.cluster.membership.record_check import check_record, record_check_deadline
 from etcdmesos.cluster.membership.restartable import (
     Restartable,
@@ -152,7 +152,7 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
     again_at = context.now + doubling(settings.retry_first, settings.retry_most, tries)
-    member = with_restart_tls(renewed(restart.member), settings)
+    member = with_restart_tls(without_restart_mark(restart.member), settings)
     launch_config = current_launch_config(model.record, settings)
     if settings.etcd_options and _options_unknown(model, restart):
         del launch_config["options"]  # the options are a guess, so do not save them

@@ -65,7 +65,7 @@ def forget(context: Context, member: Member) -> Context:
 
 
 def _save_removed_external_member(context: Context, member: Member) -> Context:
-    """Save that an external member was removed, so that the operator is told to stop its etcd.
+    """Save that an external member was removed, so that the status lists its etcd for stopping.
 
     A member without a client URL was never started, so there is nothing to stop.
     """

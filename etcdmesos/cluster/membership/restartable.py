@@ -149,7 +149,7 @@ class Restartable:
     place: Place
     programs: Artifacts
     amounts: Settings
-    """These settings have the resource amounts of the place."""
+    """A copy of the settings holds the resource amounts that fit into `place`."""
 
 
 def next_restart(model: Model, now: float) -> Restartable | None:

@@ -26,7 +26,7 @@ def volume_capacity(resources: Iterable[Resource], settings: Settings) -> int:
 def take_volume_disk(
     resources: tuple[Resource, ...], settings: Settings
 ) -> tuple[Resource | None, tuple[Resource, ...]]:
-    """Take the disk for one volume out of `resources`, and return it and the remaining resources.
+    """Split `resources` into the disk for a single volume, and the remaining resources.
 
     The disk is None if volumes are not used.  Raises ValueError if no disk is large enough.
     """

@@ -102,7 +102,7 @@ class _Search:
     kinds: dict[str, ConstraintValues]
     """This maps each agent ID to its kind.  Agents of the same kind are interchangeable."""
     used_values: list[list[str | None]]
-    """For each constraint, these are the values of all members placed so far."""
+    """Each constraint has a list of the values of all members placed so far."""
     zones: Counter[tuple[str, str]]
     """This counts the existing and the chosen members in each zone."""
     members: Counter[str]
@@ -112,7 +112,7 @@ class _Search:
     used: Counter[str] = field(factory=Counter)
     """This counts only the chosen members on each agent."""
     dead_ends: set[frozenset[tuple[ConstraintValues, int]]] = field(factory=set)
-    """These partial choices cannot be completed.  Each is a number of agents of each kind."""
+    """The search cannot complete these choices.  Each is a number of agents of each kind."""
     steps: int = 0
 
     def extend_to(self, goal: int) -> bool:

@@ -74,7 +74,7 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
 
 @frozen(kw_only=True)
 class Labels:
-    """These are the labels of a member's task, as read from the master."""
+    """The master keeps these labels of a member's task, and they describe the member."""
 
     texts: Mapping[str, str]
     """This maps each label's key, without `PREFIX`, to its value."""

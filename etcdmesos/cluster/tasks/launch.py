@@ -273,7 +273,7 @@ def leftover_task(member: Member, place: Place, record: Record, settings: Settin
 
 @frozen(kw_only=True)
 class _TaskResources:
-    """These are the resources of a task, and those that must be reserved or created first."""
+    """A task has these resources.  Some must be reserved or created before its launch."""
 
     task: tuple[Resource, ...]
     executor: tuple[Resource, ...]
