@@ -92,7 +92,8 @@ def transfer_leadership_before_stop(
 
     Return the context if the caller must wait for a transfer, or None if it may stop the member.
     """
-    model, view = context.model, context.model.handover
+    model = context.model
+    view = context.model.handover
     leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
     if model.under_way(MoveLeader) or not leader_is_known:
         return context

@@ -24,7 +24,8 @@ If the leader's load is what makes its disk slow, the leadership must not go rou
 
 def relieve_slow_leader(context: Context) -> Context:
     """Transfer the leadership to a member with a fast disk, if the leader's disk is slow."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     state = assess(model, now)
     slow_members = (m for m in model.record.members if model.view(m.name).disk.still_slow)
     if not any(member.id == state.leader for member in slow_members) or _transfer_must_wait(
