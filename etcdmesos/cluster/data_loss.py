@@ -1,5 +1,7 @@
-"""Reseeds and automatic restores may lose writes.  Each is a finding until an operator has
-acknowledged it."""
+"""Reseeds and automatic restores may lose writes.
+
+Each possible loss is reported as a finding until an operator acknowledges it.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +12,14 @@ from etcdmesos.units import iso
 
 
 def unacknowledged(record: Record) -> list[Reason]:
-    """The possible losses that no operator has acknowledged, oldest first."""
+    """Return the possible data losses that no operator has acknowledged, oldest first."""
     return [
         Reason(
             Code.DATA_LOSS,
-            operation="reseed" if isinstance(one, Reseeded) else "restore",
-            at=iso(one.at),
-            revision=one.revision,
+            operation="reseed" if isinstance(recovery, Reseeded) else "restore",
+            at=iso(recovery.at),
+            revision=recovery.revision,
         )
-        for one in record.recoveries
-        if one.unacknowledged
+        for recovery in record.recoveries
+        if recovery.unacknowledged
     ]

@@ -1,7 +1,7 @@
-"""Why something is done or not done: a code for machines, the details, and the text.
+"""A `Reason` says why the scheduler does or does not act: a code, its details, and a text.
 
-Whatever decides returns a `Reason`, and `str()` of it is the text.  The codes appear in /stats,
-/events and /metrics and never change.  The texts are for people and may change.
+Functions that make a decision return a `Reason`, and `str()` turns it into the text.  The codes
+appear in /stats, /events and /metrics and never change.  The texts are for people and may change.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 @enum.unique
 class Code(enum.Enum):
-    """Every code, with its text.
+    """These are all reason codes.  The value of each is the template of its text.
 
     `{name}` stands for a detail; `[…]` is left out when a detail in it is missing or empty;
     `{count:# agent|# agents}` is the first text for 1 and the second for any other number.
@@ -817,7 +817,7 @@ class Code(enum.Enum):
     )
 
     def __str__(self) -> str:
-        """The name that machines read."""
+        """Return the code as programs see it: its name in lower case."""
         return self.name.lower()
 
 
@@ -826,7 +826,7 @@ Detail: TypeAlias = "str | float | tuple[str, ...] | tuple[Reason, ...]"
 
 @frozen(init=False)
 class Reason:
-    """One code with its details: a member, a number, what etcd said."""
+    """A reason is a code with its details, such as a member's name or etcd's error message."""
 
     code: Code
     about: Mapping[str, Any]
@@ -835,79 +835,92 @@ class Reason:
         self.__attrs_init__(code, about)
 
     def __str__(self) -> str:
-        return _worded(self.code.value, self.about)
+        return _render_template(self.code.value, self.about)
 
     def to_json(self) -> dict[str, Any]:
-        """As /stats shows it."""
-        about = {name: _plain(value) for name, value in self.about.items() if value or value == 0}
+        """Return the reason as /stats shows it.  Empty details are left out, but zeros are kept."""
+        about = {
+            name: _detail_to_json(value)
+            for name, value in self.about.items()
+            if value or value == 0
+        }
         return {"reason": str(self.code), "text": str(self), "about": about}
 
 
-def _plain(value: Any) -> Any:
-    """`value`, a detail, ready for JSON."""
+def _detail_to_json(value: Any) -> Any:
+    """Convert the detail `value` to JSON types."""
     if isinstance(value, tuple):
-        return [_plain(one) for one in value]
+        return [_detail_to_json(item) for item in value]
     return value.to_json() if isinstance(value, Reason) else value
 
 
 def of_a_task(code: Code, member: str, status: TaskStatus, **about: str) -> Reason:
-    """With the state of the task of `member`, and what Mesos says of it."""
+    """Return a reason with the state of the member's task, and the cause that Mesos gives."""
     return Reason(code, member=member, state=status.state.value, said=status.cause, **about)
 
 
 def of_an_end(member: str, status: TaskStatus) -> Reason:
-    """`member` is dead, as `status` says."""
+    """Return the reason that `member` has died, or was declared dead by the operator."""
     declared = status.state is TaskState.GONE_BY_OPERATOR
     return of_a_task(Code.MEMBER_DECLARED_DEAD if declared else Code.MEMBER_DEAD, member, status)
 
 
 def refusal(text: str) -> Reason:
-    """Return a reason for refusing a request that no code has to tell from other refusals."""
+    """Return a generic reason for refusing a request, for cases that need no code of their own."""
     return Reason(Code.REFUSED, refusal=text)
 
 
-def mebibytes(octets: int) -> str:
-    """A size as people read it."""
-    return f"{octets / (1024 * 1024):.1f} MiB"
+def mebibytes(size_bytes: int) -> str:
+    """Format a number of bytes in MiB, such as "1.5 MiB"."""
+    return f"{size_bytes / (1024 * 1024):.1f} MiB"
 
 
 def sentence(reasons: Iterable[Reason]) -> str:
-    """All of them in one line, even when quoted messages had several."""
+    """Join the texts of `reasons` into one line, even if a quoted message has several lines."""
     return " ".join("; ".join(map(str, reasons)).split())
 
 
 def pattern(code: Code, mark: Callable[[str], str], *, optional_parts: bool = True) -> str:
-    """Return the text of `code` in the plural, with `mark` of each detail's name in its place."""
+    """Return the text of `code` for documentation, with placeholders instead of details.
+
+    `mark` turns a detail's name into its placeholder.  Counts use their plural form.
+    """
     text = code.value if optional_parts else re.sub(r"\[[^]]*\]", "", code.value)
-    text = re.sub(r"\{(\w+):[^}|]*\|([^}]*)\}", lambda m: m[2].replace("#", mark(m[1])), text)
-    return re.sub(r"\{(\w+)[^}]*\}", lambda m: mark(m[1]), re.sub(r"[][]", "", text))
+    text = re.sub(
+        r"\{(\w+):[^}|]*\|([^}]*)\}", lambda match: match[2].replace("#", mark(match[1])), text
+    )
+    return re.sub(r"\{(\w+)[^}]*\}", lambda match: mark(match[1]), re.sub(r"[][]", "", text))
 
 
 _PART = re.compile(r"\[([^]]*)\]|[^[]+")
 _DETAIL = re.compile(r"\{(\w+)(?::([^}]*))?\}")
 
 
-def _worded(text: str, about: Mapping[str, Any]) -> str:
-    """`text` with the details in it."""
+def _render_template(text: str, about: Mapping[str, Any]) -> str:
+    """Fill the template `text` with the details in `about`.
 
-    def part(found: re.Match[str]) -> str:
-        optional = found[1]
+    An optional part, in brackets, is left out unless all its details are present and not empty.
+    """
+
+    def render_part(match: re.Match[str]) -> str:
+        optional = match[1]
         if optional is None:
-            return _DETAIL.sub(detail, found[0])
+            return _DETAIL.sub(render_detail, match[0])
         complete = all(about.get(name) for name, _ in _DETAIL.findall(optional))
-        return _DETAIL.sub(detail, optional) if complete else ""
+        return _DETAIL.sub(render_detail, optional) if complete else ""
 
-    def detail(found: re.Match[str]) -> str:
-        # At 3 a.m. a text with a hole is better than an error.
-        return _shown(about[found[1]], found[2] or "") if found[1] in about else "unknown"
+    def render_detail(match: re.Match[str]) -> str:
+        # Do not raise for a missing detail: during an outage, an incomplete text still helps.
+        return _format_detail(about[match[1]], match[2] or "") if match[1] in about else "unknown"
 
-    return _PART.sub(part, text)
+    return _PART.sub(render_part, text)
 
 
-def _shown(value: Any, form: str) -> str:
+def _format_detail(value: Any, form: str) -> str:
+    """Format the detail `value`.  `form` is a format spec, or "singular|plural" for a count."""
     if isinstance(value, tuple):
         return ", ".join(map(str, value))
     if "|" in form:
-        one, _, more = form.partition("|")
-        return (one if value == 1 else more).replace("#", str(value))
+        singular, _, plural = form.partition("|")
+        return (singular if value == 1 else plural).replace("#", str(value))
     return format(value, form)

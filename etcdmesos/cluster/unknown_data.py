@@ -1,4 +1,4 @@
-"""Data that the record does not describe becomes a leftover, so that it is read before it goes."""
+"""Data that the record does not describe becomes a leftover, so it is read before its release."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ SKIPPED_TASKS = 100
 """At least this many task numbers are skipped, because forgotten tasks may have had them."""
 
 
-def member_on(agent: Offer, name: str, size: float) -> Member:
-    """Return a member of which only the volume on `agent` is known."""
+def member_from_volume(agent: Offer, name: str, size: float) -> Member:
+    """Return a member of which only a volume of `size` MiB on `agent` is known."""
     return Member(
         name=name,
         generation=0,
@@ -40,10 +40,13 @@ def member_on(agent: Offer, name: str, size: float) -> Member:
     )
 
 
-def ended_task(member: Member, record: Record) -> RecordedTask:
-    """Return a placeholder for the member's last task, which the next task is numbered after."""
-    last = number_of(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
-    task_id = f"{member.name}-{last + SKIPPED_TASKS}"
+def placeholder_task(member: Member, record: Record) -> RecordedTask:
+    """Return an exited placeholder for the member's last task.
+
+    The member's next task is numbered after the placeholder.
+    """
+    last_number = number_of(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
+    task_id = f"{member.name}-{last_number + SKIPPED_TASKS}"
     return RecordedTask(
         id=task_id,
         purpose=Purpose.SERVER,
@@ -54,13 +57,13 @@ def ended_task(member: Member, record: Record) -> RecordedTask:
     )
 
 
-def unread(member: Member, record: Record, unix: float) -> Leftover:
+def unread_leftover(member: Member, record: Record, unix_now: float) -> Leftover:
     """Return the leftover for the data of `member`, whose cluster is unknown."""
     return Leftover(
-        member=evolve(member, tasks=member.tasks or (ended_task(member, record),)),
+        member=evolve(member, tasks=member.tasks or (placeholder_task(member, record),)),
         cluster_id="",
         generation=member.generation or 1,
         base=0,
-        since=unix,
-        until=unix,
+        since=unix_now,
+        until=unix_now,
     )

@@ -1,7 +1,8 @@
-"""The plan for volumes of former members: when an agent offers such a volume, it is destroyed, and
-the resources reserved with it are released.
+"""This planner destroys the volumes of former members, and releases their reservations.
 
-Mesos would keep both for ever, and any framework with that role could read the data.
+Mesos would keep both for ever, and any framework with the same role could read the data.  A volume
+can be destroyed only while its agent offers it, so it stays in `Record.volumes_left` until it is
+known to be gone.  The gate decides whether its data may be discarded.
 """
 
 from __future__ import annotations
@@ -16,48 +17,55 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import NOWHERE, LeftVolume, Member, Record
-from etcdmesos.cluster.unknown_data import member_on, unread
+from etcdmesos.cluster.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, claim_of, volume_id
 
 SETTLED = 5.0
-"""Seconds within which Mesos offers a volume that exists, again if it was not destroyed."""
-ASK_AGAIN = 15.0
-"""Seconds between two questions whether the agent of such a volume is gone for good."""
+"""Mesos offers an existing volume within this many seconds, also after a failed destruction."""
+RECONCILE_INTERVAL_SECONDS = 15.0
+"""The master is asked this often whether a former member's task or agent is gone."""
 IN_VAIN = 60.0
-"""Seconds that an uninstall waits for a volume which its agent does not offer with the rest.  Other
-frameworks of the role hold it for less, so by then somebody has removed it."""
-MOST_LEFT = 200
-"""Volumes that are remembered.  Machines that never return leave more in a year than a record in
-ZooKeeper may hold; a volume that was forgotten is found when its agent offers it."""
-ASKED_FOR = 600.0
-"""Seconds for which offers are requested after a member has left a volume; after that, only in the
-first minute of every hour, as its agent may be away for days, or for ever."""
+"""An uninstall waits this many seconds for a volume that is missing from its agent's offers.  Other
+frameworks of the role hold an offer for less time, so by then the volume must have been removed."""
+MAX_REMEMBERED_VOLUMES = 200
+"""The record keeps at most this many volumes of former members.  In a year, machines that never
+return can leave more than fit into a record in ZooKeeper.  A forgotten volume is found again when
+its agent offers it."""
+OFFER_SEARCH_SECONDS = 600.0
+"""Offers are requested for this long after a member has left a volume.  After that, they are
+requested only in the first minute of every hour, because the agent may be away for days or for
+ever."""
 
 
 def leave_volumes(
     context: Context, members: Iterable[Member], *, keep: float = 0.0, disposable: bool = False
 ) -> Context:
-    """Note that `members` no longer need their volumes, whose data is kept for `keep` seconds."""
-    record, unix = context.model.record, context.model.unix_time(context.now)
-    known = {left.member for left in record.volumes_left}
-    gone = [
+    """Record that `members` no longer need their volumes, so that these will be destroyed.
+
+    The data is kept for `keep` seconds.  `disposable` means that no cluster can need it.
+    """
+    record, unix_now = context.model.record, context.model.unix_time(context.now)
+    already_recorded = {volume.member for volume in record.volumes_left}
+    unneeded = [
         evolve(
-            _volume_of(record, member, unix),
-            until=unix + keep if keep else 0.0,
+            _volume_of(record, member, unix_now),
+            until=unix_now + keep if keep else 0.0,
             disposable=disposable or not member.sandbox,
         )
         for member in members
         if member.volume
         and member.tasks
-        and member.name not in known
-        # A volume that no rebuild has seen is read when its agent offers it.
+        and member.name not in already_recorded
+        # Skip members that a rebuild of the record found on no agent.  Their volumes are unread,
+        # and become leftovers when an agent offers them.
         and not member.agent_id.startswith(NOWHERE)
     ]
-    return context.update(record=_with_more(record, gone)) if gone else context
+    return context.update(record=_with_left_volumes(record, unneeded)) if unneeded else context
 
 
 def _volume_of(record: Record, member: Member, since: float) -> LeftVolume:
+    """Return the record's entry for the volume of `member`, unused from the Unix time `since`."""
     return LeftVolume(
         member=member.name,
         framework_id=record.framework_id,
@@ -70,194 +78,234 @@ def _volume_of(record: Record, member: Member, since: float) -> LeftVolume:
 
 
 def give_up_volumes(context: Context, names: Collection[str]) -> Context:
-    """Note that no cluster needs the data on the volumes of these former members."""
-    unix = context.model.unix_time(context.now)
-    left = tuple(
-        evolve(one, until=unix, disposable=True) if one.member in names else one
-        for one in context.model.record.volumes_left
+    """Record that no cluster needs the data on the volumes of the former members `names`."""
+    unix_now = context.model.unix_time(context.now)
+    volumes = tuple(
+        evolve(volume, until=unix_now, disposable=True) if volume.member in names else volume
+        for volume in context.model.record.volumes_left
     )
-    return context.update_record(volumes_left=left)
+    return context.update_record(volumes_left=volumes)
 
 
 def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:
-    """Note the volumes in `offers` that the record does not know."""
-    model = context.model
-    unix, record = model.unix_time(context.now), model.record
-    found = with_found(record, offers, unix, model.settings.keep_for)
-    if found is record:
-        return context
-    newer = {left.member for left in found.volumes_left if is_newer(record, left.member)}
-    if newer and not record.uninstalling:
-        return context.update(unexpected=model.unexpected | newer)
-    return context.update(record=found)
+    """Add the volumes in `offers` that the record does not know to the record.
 
-
-def with_found(record: Record, offers: Iterable[Offer], unix: float, keep: float) -> Record:
-    """`record` with volumes and reservations in `offers` that belong to forgotten members.
-
-    An agent that loses power while they are released has them again when it returns.  It is not
-    known what such a volume contains, so it becomes a leftover, which is read first.  Before any
-    cluster has served, it is only kept for `keep` seconds.
+    A volume of a member that the record has not launched yet suggests that the record is outdated.
+    Such members are only marked as unexpected, and the record is left unchanged.
     """
-    known = _accounted_for(record)
+    model = context.model
+    unix_now, record = model.unix_time(context.now), model.record
+    updated = with_found(record, offers, unix_now, model.settings.keep_for)
+    if updated is record:
+        return context
+    newer_members = {
+        volume.member for volume in updated.volumes_left if is_newer(record, volume.member)
+    }
+    if newer_members and not record.uninstalling:
+        return context.update(unexpected=model.unexpected | newer_members)
+    return context.update(record=updated)
+
+
+def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: float) -> Record:
+    """Return `record` with the volumes and reservations of forgotten members in `offers`.
+
+    If an agent loses power while they are being released, it has them again when it returns.  The
+    contents of such a volume are unknown, so it becomes a leftover, which is read first.  If no
+    cluster has served yet, the volume is only kept for `keep` seconds.
+    """
+    known = _members_with_known_volumes(record)
     may_have_data = (record.served or record.leftovers) and not record.uninstalling
-    found: dict[str, LeftVolume] = {}
+    discovered: dict[str, LeftVolume] = {}
     for offer in offers:
         for resource in offer.resources:
             claim, is_volume = claim_of(resource), bool(volume_id(resource))
             if claim is None or claim.member in known or claim != record.claim_of(claim.member):
                 continue
             if is_volume and may_have_data and record.leftover(claim.member) is None:
-                member = member_on(offer, claim.member, resource.amount)
-                record = record.with_leftovers(unread(member, record, unix))
-            if is_volume or claim.member not in found:
-                found[claim.member] = LeftVolume(
+                member = member_from_volume(offer, claim.member, resource.amount)
+                record = record.with_leftovers(unread_leftover(member, record, unix_now))
+            if is_volume or claim.member not in discovered:
+                discovered[claim.member] = LeftVolume(
                     member=claim.member,
                     framework_id=claim.framework_id,
                     size=resource.amount if is_volume else 0.0,
                     agent_id=offer.agent_id,
                     hostname=offer.hostname,
-                    since=unix,
-                    until=unix + keep if is_volume else 0.0,
+                    since=unix_now,
+                    until=unix_now + keep if is_volume else 0.0,
                     started=is_volume,
                 )
-    return _with_more(record, found.values())
+    return _with_left_volumes(record, discovered.values())
 
 
-def _with_more(record: Record, gone: Iterable[LeftVolume]) -> Record:
-    left = (*record.volumes_left, *gone)[-MOST_LEFT:]
-    return record if left == record.volumes_left else evolve(record, volumes_left=left)
+def _with_left_volumes(record: Record, added: Iterable[LeftVolume]) -> Record:
+    """Return `record` with `added` among its left volumes, dropping the oldest beyond the limit."""
+    volumes = (*record.volumes_left, *added)[-MAX_REMEMBERED_VOLUMES:]
+    return record if volumes == record.volumes_left else evolve(record, volumes_left=volumes)
 
 
-def _accounted_for(record: Record) -> set[str]:
-    """The names of the members whose volumes are on record.  At an uninstall members have left
-    theirs, and what was forgotten with a lost agent may come back."""
-    kept = {m.name for m in record.members if m.volume or not record.uninstalling}
+def _members_with_known_volumes(record: Record) -> set[str]:
+    """Return the names of the members whose volumes and reservations the record knows.
+
+    An uninstall moves the members' volumes to `volumes_left`, where one may be forgotten along with
+    a lost agent.  It must be found again if the agent returns, so those members do not count.
+    """
+    current = {member.name for member in record.members if member.volume or not record.uninstalling}
     lost = {member.name for member in record.lost_members if member.volume}
-    return kept | lost | {left.member for left in record.volumes_left}
+    return current | lost | {volume.member for volume in record.volumes_left}
 
 
 def offers_wanted(model: Model, now: float) -> bool:
-    """Whether offers are needed to destroy volumes."""
-    unix = model.unix_time(now)
-    left = model.record.volumes_left
-    if not left or model.record.uninstalling or unix % 3600 < 60:
-        return bool(left)
-    moments = (moment for one in left for moment in (one.since, one.until, one.asked))
-    return any(moment <= unix < moment + ASKED_FOR for moment in moments)
+    """Return whether offers are needed now to destroy the volumes of former members."""
+    unix_now = model.unix_time(now)
+    volumes = model.record.volumes_left
+    # Always search during an uninstall, and in the first minute of every hour.
+    if not volumes or model.record.uninstalling or unix_now % 3600 < 60:
+        return bool(volumes)
+    moments = (
+        moment for volume in volumes for moment in (volume.since, volume.until, volume.asked)
+    )
+    return any(moment <= unix_now < moment + OFFER_SEARCH_SECONDS for moment in moments)
 
 
 def plan_volumes(context: Context) -> Context:
-    """Destroy volumes of former members that are offered; forget those that no longer are.
+    """Destroy the offered volumes of former members, and forget those that no longer exist.
 
-    This comes before any offer is used for a launch, as Mesos does not offer the rest of that again
-    for a while.
+    This must run before any offer is used for a launch, because Mesos does not offer the rest of a
+    used offer again for a while.
     """
     if not context.model.record.volumes_left:
         return context
     reserved = context.model.reserved_offers()
     for held in list(context.model.offers.values()):
         if held.offer.id not in reserved:
-            context = _destroy(context, held.offer)
-    return _forget(_ask_for_gone(context))
+            context = _destroy_offered(context, held.offer)
+    return _forget_gone_volumes(_check_for_gone_agents(context))
 
 
-def _ask_for_gone(context: Context) -> Context:
-    """Ask for the state of former tasks on the agents of these volumes: the answer shows whether an
-    agent is gone for good."""
+def _check_for_gone_agents(context: Context) -> Context:
+    """Ask the master about a former task on the agent of each volume that awaits destruction.
+
+    The answer shows whether the agent is gone for good.
+    """
     model = context.model
     if not (model.mesos.subscribed and offers_wanted(model, context.now)):
         return context
     if context.now < model.ask_for_gone_at:
         return context.wake_by(model.ask_for_gone_at)
     tasks = tuple(
-        (f"{left.member}-1", left.agent_id) for left in model.record.volumes_left if not left.asked
+        (f"{volume.member}-1", volume.agent_id)
+        for volume in model.record.volumes_left
+        if not volume.asked
     )
     if not tasks:
         return context
-    again = context.now + ASK_AGAIN
-    return context.update(ask_for_gone_at=again).wake_by(again).emit(Reconcile(tasks=tasks))
+    next_at = context.now + RECONCILE_INTERVAL_SECONDS
+    return context.update(ask_for_gone_at=next_at).wake_by(next_at).emit(Reconcile(tasks=tasks))
 
 
-def _destroy(context: Context, offer: Offer) -> Context:
+def _destroy_offered(context: Context, offer: Offer) -> Context:
+    """Use `offer` to destroy the volumes and reservations in it that the gate releases."""
     released = gate.release_resources(context, offer)
     if released is None:
         return context
     return released.update(offers=without(context.model.offers, offer.id))
 
 
-def _forget(context: Context) -> Context:
-    """Forget volumes that are destroyed, and set a timer for the others."""
-    model, record, unix = context.model, context.model.record, context.model.unix_time(context.now)
-    left = tuple(one for one in record.volumes_left if not _over(model, one, unix))
-    if left != record.volumes_left:
-        context = context.update_record(volumes_left=left)
-    settled = [at for one in left if (at := _settled_at(model, one)) is not None]
-    return context.wake_by(context.now + min(settled) - unix) if settled else context
+def _forget_gone_volumes(context: Context) -> Context:
+    """Drop the volumes that no longer exist from the record, and set a timer for the others."""
+    model, record, unix_now = (
+        context.model,
+        context.model.record,
+        context.model.unix_time(context.now),
+    )
+    remaining = tuple(
+        volume for volume in record.volumes_left if not _is_gone(model, volume, unix_now)
+    )
+    if remaining != record.volumes_left:
+        context = context.update_record(volumes_left=remaining)
+    deadlines = [
+        deadline
+        for volume in remaining
+        if (deadline := _presumed_gone_at(model, volume)) is not None
+    ]
+    return context.wake_by(context.now + min(deadlines) - unix_now) if deadlines else context
 
 
-def _over(model: Model, left: LeftVolume, unix: float) -> bool:
-    """Whether the volume no longer exists, as far as can be known."""
-    settled_at = _settled_at(model, left)
-    if settled_at is not None:
-        return unix >= settled_at
-    offering = {held.offer.agent_id for held in model.offers.values()}
-    offering -= {kill.agent_id for kill in model.kills.values()}
-    in_vain = model.record.uninstalling and left.agent_id in offering
-    if left.started:
-        since = model.unix_time(max(model.mesos.since, model.phase_since))
-        return in_vain and unix >= since + IN_VAIN
-    # Its launch may have failed, so that it was never created: its agent does not offer it, though
-    # nobody uses it.
-    return in_vain or unix >= left.since + ASKED_FOR
+def _is_gone(model: Model, volume: LeftVolume, unix_now: float) -> bool:
+    """Return whether the volume no longer exists, as far as the scheduler can know."""
+    gone_at = _presumed_gone_at(model, volume)
+    if gone_at is not None:
+        return unix_now >= gone_at
+    offering_agents = {held.offer.agent_id for held in model.offers.values()}
+    offering_agents -= {kill.agent_id for kill in model.kills.values()}
+    missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents
+    if volume.started:
+        waiting_since = model.unix_time(max(model.mesos.since, model.phase_since))
+        return missing_at_uninstall and unix_now >= waiting_since + IN_VAIN
+    # The member never ran.  If its launch failed, the volume was never created, and its agent will
+    # never offer it although no task uses it.
+    return missing_at_uninstall or unix_now >= volume.since + OFFER_SEARCH_SECONDS
 
 
-def _settled_at(model: Model, left: LeftVolume) -> float | None:
-    """The Unix time by which Mesos would have offered the volume if it still existed; None if that
-    is not known."""
+def _presumed_gone_at(model: Model, volume: LeftVolume) -> float | None:
+    """Return the Unix time from which the volume counts as gone, or None if that is unknown.
+
+    By that time Mesos would have offered the volume again if it still existed.
+    """
     if not model.mesos.subscribed:
         return None
-    if left.agent_id in model.gone_agents and not model.record.uninstalling:
-        return 0.0  # if its host is back under another id, with the volume, that is found later
-    if left.asked:
-        # Nothing was offered before the subscription, and no offer used in another phase.
+    if volume.agent_id in model.gone_agents and not model.record.uninstalling:
+        # If the machine returns with the volume under another agent ID, its offers reveal that.
+        return 0.0
+    if volume.asked:
+        # Count only the time in which an offer could have been seen: nothing was offered before
+        # the subscription, and no offer was used in another phase.
         since = max(model.mesos.since, model.phase_since)
-        return max(left.asked, model.unix_time(since)) + SETTLED
+        return max(volume.asked, model.unix_time(since)) + SETTLED
     return None
 
 
-# Volumes that cannot be destroyed, as their agents are absent.
-
-
 def abandoned(record: Record) -> Iterator[Reason]:
-    """The volumes that are left after the framework has ended."""
-    if volumes := tuple(_named(record, left) for left in record.volumes_left):
+    """Yield a warning about the volumes on absent agents that an uninstall could not destroy."""
+    if volumes := tuple(_describe_volume(record, volume) for volume in record.volumes_left):
         yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
 
 
 def with_abandoned(text: str, record: Record) -> str:
-    """`text`, which reports the end of an uninstall, followed by those volumes."""
+    """Return the uninstall message `text`, followed by any warning about abandoned volumes."""
     return "; ".join([text, *map(str, abandoned(record))])
 
 
 def gone_with_agents(before: Record, after: Model) -> Iterator[Reason]:
-    """The volumes that a step has dropped from the record because their agents were marked gone."""
+    """Yield a warning for each volume that a step forgot because its agent was marked gone."""
     if before is after.record or not after.gone_agents:
         return
-    kept = _stored(after.record)
-    for name, one in _stored(before).items():
-        if name not in kept and one.agent_id in after.gone_agents and not one.asked:
-            yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_named(before, one))
+    kept = _volumes_by_member(after.record)
+    for name, volume in _volumes_by_member(before).items():
+        if name not in kept and volume.agent_id in after.gone_agents and not volume.asked:
+            yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_describe_volume(before, volume))
 
 
-def _stored(record: Record) -> dict[str, LeftVolume]:
-    """Every volume in the record, by member.  A member's may be left and dropped in one step."""
-    members = (*record.members, *record.lost_members, *(one.member for one in record.leftovers))
-    in_use = (_volume_of(record, one, 0.0) for one in members if one.volume and one.tasks)
-    return {one.member: one for one in (*in_use, *record.volumes_left)}
+def _volumes_by_member(record: Record) -> dict[str, LeftVolume]:
+    """Return every volume in the record, by member name.
+
+    Volumes in use are included, because one step may both leave and forget a member's volume.
+    """
+    members = (
+        *record.members,
+        *record.lost_members,
+        *(leftover.member for leftover in record.leftovers),
+    )
+    in_use = (
+        _volume_of(record, member, 0.0) for member in members if member.volume and member.tasks
+    )
+    return {volume.member: volume for volume in (*in_use, *record.volumes_left)}
 
 
-def _named(record: Record, left: LeftVolume) -> str:
-    """Its id in Mesos, and its machine."""
-    claim = Claim(framework_id=left.framework_id, cluster=record.cluster_name, member=left.member)
-    return f"{claim.volume_id} on {left.hostname}"
+def _describe_volume(record: Record, volume: LeftVolume) -> str:
+    """Return the volume's ID in Mesos and its hostname, for use in messages."""
+    claim = Claim(
+        framework_id=volume.framework_id, cluster=record.cluster_name, member=volume.member
+    )
+    return f"{claim.volume_id} on {volume.hostname}"

@@ -1,4 +1,4 @@
-"""TODO."""
+"""These checks keep a step from deleting a needed backup, or from running two backups at once."""
 
 from __future__ import annotations
 
@@ -15,23 +15,24 @@ from etcdmesos.statemachine.step import Step
 
 
 def check_backups(step: Step[Model, Record]) -> None:
-    """Raises InvariantBroken when something of `step` must not be let out."""
+    """Raise InvariantBroken if `step` would wrongly delete, start or cancel a backup."""
     for command in step.commands:
         if isinstance(command, DeleteBackup):
             _check_deletion(step.model, command.name)
         elif isinstance(command, SendMessage):
-            order = orders.decode(command.data)
-            if isinstance(order, Backup | CancelBackup):
-                _check_order(step.model, order)
+            executor_command = orders.decode(command.data)
+            if isinstance(executor_command, Backup | CancelBackup):
+                _check_backup_command(step.model, executor_command)
 
 
 def _check_deletion(model: Model, name: str) -> None:
+    """Raise InvariantBroken if the backup `name` must not be deleted now."""
     catalogue, record = model.backups.catalogue, model.record
     if origin_in(name) != origin_of(record.framework_id):
         raise InvariantBroken("another framework's backup would be deleted")
     listed = () if catalogue is None else catalogue.backups
-    ours = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]
-    newest = next((backup for backup in ours if not backup.leftover), None)
+    own_backups = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]
+    newest = next((backup for backup in own_backups if not backup.leftover), None)
     if newest is None:
         raise InvariantBroken("a backup would be deleted before a newer one was verified")
     if name == newest.name:
@@ -40,23 +41,34 @@ def _check_deletion(model: Model, name: str) -> None:
         raise InvariantBroken("a backup would be deleted during a reseed or restore")
     if any(name == restored.before for restored in record.restores):
         raise InvariantBroken("the backup that undoes a restore would be deleted")
-    doomed = next((one for one in ours if one.name == name), None)
-    if doomed is None:
-        return  # it was never finished
-    later = {one.generation for one in ours if one.generation > doomed.generation}
-    rest = (one for one in ours if one != doomed and one.leftover == doomed.leftover)
-    same = (one for one in rest if one.generation == doomed.generation)
-    if len(later) < GENERATIONS_KEPT and all(one.revision < doomed.revision for one in same):
+    to_delete = next((backup for backup in own_backups if backup.name == name), None)
+    if to_delete is None:
+        return  # the backup was never finished
+    later_generations = {
+        backup.generation for backup in own_backups if backup.generation > to_delete.generation
+    }
+    others_of_kind = (
+        backup
+        for backup in own_backups
+        if backup != to_delete and backup.leftover == to_delete.leftover
+    )
+    same_generation = (
+        backup for backup in others_of_kind if backup.generation == to_delete.generation
+    )
+    if len(later_generations) < GENERATIONS_KEPT and all(
+        backup.revision < to_delete.revision for backup in same_generation
+    ):
         raise InvariantBroken("the last backup before a reseed or restore would be deleted")
 
 
-def _check_order(model: Model, order: Backup | CancelBackup) -> None:
-    if order.epoch != model.record.epoch or model.record.holder(order.task_id) is None:
+def _check_backup_command(model: Model, command: Backup | CancelBackup) -> None:
+    """Raise InvariantBroken unless `command` fits the record and the backup in progress."""
+    if command.epoch != model.record.epoch or model.record.holder(command.task_id) is None:
         raise InvariantBroken(
             "a command names a task that is not in the record, or the wrong epoch"
         )
-    if model.settings.backups is None and model.record.leftover_of(order.task_id) is not None:
-        return  # a copy into its own sandbox
+    if model.settings.backups is None and model.record.leftover_of(command.task_id) is not None:
+        return  # this only copies a leftover's snapshot into its own sandbox
     run = model.backups.run
-    if isinstance(order, Backup) and (run is None or run.name != order.name):
+    if isinstance(command, Backup) and (run is None or run.name != command.name):
         raise InvariantBroken("two backups would run at the same time")

@@ -1,4 +1,4 @@
-"""TODO."""
+"""These checks keep a step from replacing a cluster with an empty one, or restoring unsafely."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from etcdmesos.statemachine.step import Step
 
 
 def check_restore(before: Model, step: Step[Model, Record]) -> None:
-    """Raises InvariantBroken, quoting the invariant, when `step` must not be let out."""
+    """Raise InvariantBroken if `step` starts a member on wrong data, or restores too early."""
     launched = [
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
@@ -22,12 +22,15 @@ def check_restore(before: Model, step: Step[Model, Record]) -> None:
         if owner is not None:
             _check_launch(step.model.record, owner, MemberSpec.from_json(task.data))
     if before.store.loaded:
-        _check_beginning(before.record, step.model)
+        _check_restore_start(before.record, step.model)
 
 
 def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
-    """New members of a cluster that has served, or is to be restored, come from a backup; others go
-    on from their own data."""
+    """Raise InvariantBroken if `member` would start from the wrong data.
+
+    A cluster that has served, or is to be restored, must come from a backup and never start empty.
+    A member may restart with its own data, but not while a restore prepares its seed.
+    """
     restore = record.restore
     if spec.data_from:
         if restore is not None and restore.stage not in (RestoreStage.FAILED, RestoreStage.SEEDING):
@@ -38,8 +41,8 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
             raise InvariantBroken(
                 "a cluster that has served would be bootstrapped again without data"
             )
-        expected = record.starts_from is not Origin.EMPTY or record.unended_backups
-        if member.initial_state == "new" and expected:
+        expects_data = record.starts_from is not Origin.EMPTY or record.unended_backups
+        if member.initial_state == "new" and expects_data:
             raise InvariantBroken("an empty cluster would replace the expected cluster")
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
@@ -48,13 +51,20 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
         raise InvariantBroken("a member would be launched empty instead of from the backup")
 
 
-def _check_beginning(before: Record, model: Model) -> None:
-    """The moment at which a restore is recorded: nobody can be alive who has more."""
+def _check_restore_start(before: Record, model: Model) -> None:
+    """Raise InvariantBroken if a restore begins too early, or reuses a generation.
+
+    No lost member may be alive when a restore is first saved, because it could have newer data.
+    """
     record = model.record
     if record.restore is None:
         return
     if before.restore is None or before.restore.stage is RestoreStage.FAILED:
-        alive = [m.name for m in record.lost_members if m.tasks and not model.ended(m)]
+        alive = [
+            member.name
+            for member in record.lost_members
+            if member.tasks and not model.ended(member)
+        ]
         if record.restore.stage is not RestoreStage.FAILED and (
             alive or before.epoch != record.epoch
         ):
@@ -66,24 +76,27 @@ def _check_beginning(before: Record, model: Model) -> None:
         raise InvariantBroken("a restore attempt would not use a new generation")
 
 
-def check_order(model: Model, restore: Restore, order: ReseedOrder) -> None:
-    """Raises InvariantBroken when an order to the member that is restored must not be let out."""
+def check_restore_command(model: Model, restore: Restore, command: ReseedOrder) -> None:
+    """Raise InvariantBroken unless `command`, for the restoring member, fits the saved restore."""
     record = model.record
-    if (order.epoch, order.generation) != (record.epoch, restore.generation):
+    if (command.epoch, command.generation) != (record.epoch, restore.generation):
         raise InvariantBroken("a command does not match the record's epoch and generation")
-    if record.owner(order.task_id) is None:
+    if record.owner(command.task_id) is None:
         raise InvariantBroken("a command names a task that is not in the record")
-    if not _in_its_stage(restore, order):
+    if not _matches_stage(restore, command):
         raise InvariantBroken("a command does not match the restore's stage or backup")
-    if isinstance(order, Seed) and order.token != record.token_of(restore.generation):
+    if isinstance(command, Seed) and command.token != record.token_of(restore.generation):
         raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 
-def _in_its_stage(restore: Restore, order: Order) -> bool:
-    point = restore.point
-    if point is None:
+def _matches_stage(restore: Restore, command: Order) -> bool:
+    """Return whether `command` belongs to the restore's current stage, and names its backup."""
+    restore_point = restore.point
+    if restore_point is None:
         return False
-    if isinstance(order, FetchBackup):
-        return restore.stage is RestoreStage.FETCHING and order.sha256 == point.sha256
-    seeding = isinstance(order, Seed) and order.snapshot_sha256 == point.sha256
-    return restore.stage is RestoreStage.SEEDING and seeding
+    if isinstance(command, FetchBackup):
+        return restore.stage is RestoreStage.FETCHING and command.sha256 == restore_point.sha256
+    seeds_this_backup = (
+        isinstance(command, Seed) and command.snapshot_sha256 == restore_point.sha256
+    )
+    return restore.stage is RestoreStage.SEEDING and seeds_this_backup

@@ -1,12 +1,12 @@
-"""Invariants of one step, checked before it is let out: those that one step alone can break.
+"""`check` tests the invariants that a single step can break, before its commands are sent.
 
-A second line of defence, written from docs/internals/invariants.md and not from the planners.
+This file has the checks for kills, launches, volumes, membership changes and counters.
 """
 
 from __future__ import annotations
 
 from etcdmesos.cluster.invariants.backups import check_backups
-from etcdmesos.cluster.invariants.orders import check_orders
+from etcdmesos.cluster.invariants.orders import check_executor_commands
 from etcdmesos.cluster.invariants.restore import check_restore
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.expiry import certificate_report
@@ -40,12 +40,12 @@ from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Step
 
 RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
-"""Commands that change etcd's membership."""
+"""These commands change etcd's membership."""
 
 FENCED = (*RECONFIGURES, Defragment, StopWrites, AllowWrites)
-"""Commands that go out right after a confirmed write of the record alone."""
+"""These commands are sent only right after a confirmed write of the record."""
 
-CHANGES = (
+CHANGING_COMMANDS = (
     Launch,
     DestroyVolumes,
     Kill,
@@ -56,41 +56,44 @@ CHANGES = (
     MoveLeader,
     *FENCED,
 )
-"""Commands that change something of the cluster."""
+"""These commands change the cluster, so only the active scheduler may send them."""
 
 
 def check(before: Model, step: Step[Model, Record]) -> None:
-    """Raises InvariantBroken, quoting the invariant, when `step` must not be let out."""
+    """Raise InvariantBroken if `step`, taken from the model `before`, would break an invariant."""
     if not step.commands and step.model.record is before.record:
-        return  # nothing is asked, and nothing recorded
-    changes = [c for c in step.commands if isinstance(c, CHANGES)]
+        return  # the step sends nothing and saves nothing
+    changes = [command for command in step.commands if isinstance(command, CHANGING_COMMANDS)]
     model = step.model
     if changes and not (model.in_charge and model.mesos.subscribed):
         raise InvariantBroken(
             f"{type(changes[0]).__name__} would be sent by an inactive or unsubscribed scheduler"
         )
-    # The step that begins the pause ends what was in flight.
+    # The step that begins a pause is exempt, because it ends what was in progress.
     paused = before.phase == model.phase == "paused"
     if paused and any(changes_the_cluster(change, model.record) for change in changes):
         raise InvariantBroken("the cluster would be changed while the scheduler is paused")
-    ends = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
-    if ends and not (model.store.loaded and model.record.uninstalling):
+    uninstalls = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
+    if uninstalls and not (model.store.loaded and model.record.uninstalling):
         raise InvariantBroken("the cluster would be uninstalled before that step is saved")
     _check_kills(before, step)
     _check_reconfiguration(step)
     _check_defragmentation(step)
     _check_launches(before, step)
     _check_volumes(step)
-    check_orders(before, step)
+    check_executor_commands(before, step)
     check_backups(step)
     check_restore(before, step)
-    if before.store.loaded:  # otherwise what was before may never have been durable
+    if before.store.loaded:  # otherwise the previous record may never have been saved
         _check_counters(before.record, step.model.record)
 
 
 def changes_the_cluster(change: Command, record: Record) -> bool:
-    """Whether `change` may not go out during a pause: backups are taken by messages, and strays,
-    which could serve as a second cluster, are no part of this one."""
+    """Return whether `change` is forbidden while the scheduler is paused.
+
+    Messages to executors are allowed, because backups need them.  So is killing a stray task, which
+    is no part of this cluster and could serve as a second one.
+    """
     if isinstance(change, Kill):
         return record.owner(change.task_id) is not None
     if isinstance(change, Shutdown):
@@ -99,97 +102,128 @@ def changes_the_cluster(change: Command, record: Record) -> bool:
 
 
 def _check_kills(before: Model, step: Step[Model, Record]) -> None:
-    """A voter that serves is killed only for its restart, alone, and while all others serve."""
+    """Raise InvariantBroken if `step` kills a member that the cluster needs.
+
+    A voter that serves may be killed only for its restart, one at a time, and while all others
+    serve.
+    """
     model, record = step.model, step.model.record
-    tasks = {c.task_id for c in step.commands if isinstance(c, Kill)}
-    tasks |= {c.executor_id for c in step.commands if isinstance(c, Shutdown)}
-    if not tasks or record.uninstalling or not record.served or record.reseed or record.restore:
+    killed_ids = {command.task_id for command in step.commands if isinstance(command, Kill)}
+    killed_ids |= {
+        command.executor_id for command in step.commands if isinstance(command, Shutdown)
+    }
+    if (
+        not killed_ids
+        or record.uninstalling
+        or not record.served
+        or record.reseed
+        or record.restore
+    ):
         return
-    serving = _seen_serving(model)
-    begun = (task for task in tasks - before.kills.keys() if task not in model.down)
-    for member in filter(None, map(record.owner, begun)):
+    serving_ids = _serving_voter_ids(model)
+    newly_killed = (
+        task_id for task_id in killed_ids - before.kills.keys() if task_id not in model.down
+    )
+    for member in filter(None, map(record.owner, newly_killed)):
         if READS_ONLY in member.given:
             continue  # its task runs no etcd
         report = certificate_report(model, member)
         if member.renewal and report is not None and report.expiry.usable_until < report.clock:
-            continue  # by its own clock, it can accept no connection
-        others = [m for m in voters(record) if m != member]
-        spared = all(m.id in serving and not model.ending(m) for m in others)
-        if not (member.renewal and spared and has_quorum(len(others), len(others) + 1)):
+            continue  # its certificate has expired by its own clock, so it cannot serve
+        others = [voter for voter in voters(record) if voter != member]
+        others_serve = all(voter.id in serving_ids and not model.ending(voter) for voter in others)
+        if not (member.renewal and others_serve and has_quorum(len(others), len(others) + 1)):
             raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
 
 
 def _check_volumes(step: Step[Model, Record]) -> None:
-    """Of members that are on record with a volume, nothing is destroyed."""
+    """Raise InvariantBroken if `step` destroys a volume that is in use or may be the last copy."""
     record = step.model.record
-    members = {m.name for m in (*record.members, *record.lost_members) if m.volume}
-    members |= {one.name for one in record.leftovers if not one.released}
+    protected = {member.name for member in (*record.members, *record.lost_members) if member.volume}
+    protected |= {leftover.name for leftover in record.leftovers if not leftover.released}
     for command in step.commands:
         if isinstance(command, DestroyVolumes):
             owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
-            if owners & members and not record.uninstalling:
+            if owners & protected and not record.uninstalling:
                 raise InvariantBroken("the volume of a member in the record would be destroyed")
-            needed = {left.member for left in record.volumes_left if not left.disposable}
-            alone = record.served and all(map(step.model.ended, record.members))
-            if owners & needed and alone and not record.uninstalling:
+            maybe_needed = {
+                volume.member for volume in record.volumes_left if not volume.disposable
+            }
+            all_members_dead = record.served and all(map(step.model.ended, record.members))
+            if owners & maybe_needed and all_members_dead and not record.uninstalling:
                 raise InvariantBroken("a volume that may have the only copy would be destroyed")
 
 
 def _check_reconfiguration(step: Step[Model, Record]) -> None:
-    asked = [c for c in step.commands if isinstance(c, RECONFIGURES)]
-    if len(asked) > 1:
+    """Raise InvariantBroken unless a membership change is the only one, and is saved first."""
+    changes = [command for command in step.commands if isinstance(command, RECONFIGURES)]
+    if len(changes) > 1:
         raise InvariantBroken("two membership changes would run at the same time")
-    for command in asked:
+    for command in changes:
         change = step.model.record.change
         if change is None or change.member != command.member:
             raise InvariantBroken("a membership change is not in the record")
         if isinstance(command, RemoveMember):
             _check_removal(step.model, command)
-    if asked and step.save is None:
+    if changes and step.save is None:
         raise InvariantBroken("a membership change is not fenced by a write of the record")
 
 
 def _check_removal(model: Model, command: RemoveMember) -> None:
-    """A member that serves leaves only if as many as are wanted serve without it.
+    """Raise InvariantBroken if `command` removes a serving member that the cluster needs.
 
-    Only what members said of themselves counts here, and not what Mesos says of their tasks.
+    Such a member may leave only if the target number of members serve without it.  Only the
+    members' answers to probes count as serving, and not what Mesos says about their tasks.
     """
-    serving = _seen_serving(model)
-    if command.id in serving and len(serving) <= model.record.target_size:
+    serving_ids = _serving_voter_ids(model)
+    if command.id in serving_ids and len(serving_ids) <= model.record.target_size:
         raise InvariantBroken(
             f"{command.member or command.id} would be removed while it is serving"
         )
 
 
 def _check_defragmentation(step: Step[Model, Record]) -> None:
-    """A member stands still for it, so that all others are needed."""
-    asked = [c for c in step.commands if isinstance(c, Defragment)]
-    if asked and len(_seen_serving(step.model)) < step.model.record.target_size:
-        raise InvariantBroken(f"{asked[0].member} would be defragmented while a member is missing")
-    if len(asked) > 1:
+    """Raise InvariantBroken unless at most one member is defragmented, and only while all serve.
+
+    A member does not respond during its defragmentation, so all the others are needed.
+    """
+    defragmentations = [command for command in step.commands if isinstance(command, Defragment)]
+    if defragmentations and len(_serving_voter_ids(step.model)) < step.model.record.target_size:
+        raise InvariantBroken(
+            f"{defragmentations[0].member} would be defragmented while a member is missing"
+        )
+    if len(defragmentations) > 1:
         raise InvariantBroken("two members would be defragmented at once")
 
 
-def _seen_serving(model: Model) -> set[str]:
-    """The ids of a quorum of voters that answered their last probe and agree on the leader, less
-    those that somebody calls corrupt."""
-    alive = [m for m in voters(model.record) if not model.ended(m)]
-    views = [view for m in alive if (view := model.view(m.name)).latest is not None]
-    newest = max((view.latest_at for view in views), default=0.0)
-    said: dict[tuple[str, int], set[str]] = {}
-    corrupt = {member.id for member in model.record.members if member.corrupt}
+def _serving_voter_ids(model: Model) -> set[str]:
+    """Return the IDs of the voters that answered their last probe and agree on the leader.
+
+    The result is empty unless they are a quorum.  Members that the record or any alarm calls
+    corrupt are left out.
+    """
+    alive = [member for member in voters(model.record) if not model.ended(member)]
+    views = [view for member in alive if (view := model.view(member.name)).latest is not None]
+    newest_at = max((view.latest_at for view in views), default=0.0)
+    ids_by_leader: dict[tuple[str, int], set[str]] = {}
+    corrupt_ids = {member.id for member in model.record.members if member.corrupt}
     for view in views:
-        word = view.latest
-        assert word is not None
-        corrupt |= {alarm.member_id for alarm in word.alarms if alarm.kind == CORRUPT}
-        late = newest - view.latest_at > FRESH_INTERVALS * model.settings.probe_interval
-        if view.failing_since is None and not late and serves(model.record, word):
-            said.setdefault((word.leader, word.term), set()).add(word.member_id)
-    together = max(said.values(), key=len, default=set())
-    return together - corrupt if has_quorum(len(together), len(voters(model.record))) else set()
+        health = view.latest
+        assert health is not None
+        corrupt_ids |= {alarm.member_id for alarm in health.alarms if alarm.kind == CORRUPT}
+        is_stale = newest_at - view.latest_at > FRESH_INTERVALS * model.settings.probe_interval
+        if view.failing_since is None and not is_stale and serves(model.record, health):
+            ids_by_leader.setdefault((health.leader, health.term), set()).add(health.member_id)
+    largest_group = max(ids_by_leader.values(), key=len, default=set())
+    return (
+        largest_group - corrupt_ids
+        if has_quorum(len(largest_group), len(voters(model.record)))
+        else set()
+    )
 
 
 def _check_launches(before: Model, step: Step[Model, Record]) -> None:
+    """Raise InvariantBroken if `step` launches a task unsafely, or exceeds a limit on members."""
     launched = [
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
@@ -201,51 +235,62 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
             if not (spec.restores and spec.data_from) or before.record.holder(task.id):
                 raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
             continue
-        # What was not durable before was not launched either.
+        # If the previous record was not loaded, it was never saved, so its tasks were not launched.
         if before.store.loaded and before.record.owner(task.id) is not None:
             raise InvariantBroken(f"{task.id} would be launched a second time")
         if step.save is not None and step.save.owner(task.id) is None:
             raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
-        _check_data(before, step.model, task)
+        _check_task_data(before, step.model, task)
     record, settings = step.model.record, step.model.settings
-    # While one joins from outside, nobody here leaves for it yet.
-    joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
-    most = record.target_size + (joining or any(member.leaving for member in record.members))
-    # A restore that came to nothing puts back whom it was to replace.
-    there = before.record.members or before.record.lost_members
-    if before.store.loaded and len(record.members) > max(most, len(there)):
+    # One extra member is allowed during a replacement.  While an external member joins, the member
+    # that it replaces is not marked as leaving yet.
+    external_is_joining = any(
+        member.outside is not None and member.role is Role.LEARNER for member in record.members
+    )
+    max_members = record.target_size + (
+        external_is_joining or any(member.leaving for member in record.members)
+    )
+    # An abandoned restore puts back the members that it was going to replace.
+    previous_members = before.record.members or before.record.lost_members
+    if before.store.loaded and len(record.members) > max(max_members, len(previous_members)):
         raise InvariantBroken("the number of members would exceed the cluster size")
-    agents = [m.agent_id for m in record.members if m.outside is None]
+    agents = [member.agent_id for member in record.members if member.outside is None]
     if settings.single_instance_per_agent and len(set(agents)) < len(agents):
         raise InvariantBroken("two members would run on one agent")
 
 
-def _check_data(before: Model, after: Model, task: Task) -> None:
-    """A member that had a task before goes on from its data, once that task has ended."""
+def _check_task_data(before: Model, after: Model, task: Task) -> None:
+    """Raise InvariantBroken if `task` would start on the wrong data, or beside an earlier task.
+
+    A member's first task starts empty.  Each later task starts with the member's data, and only
+    after the earlier tasks have exited.
+    """
     member = after.record.owner(task.id)
     spec = MemberSpec.from_json(task.data)
     if member is None or task.id == f"{member.name}-1":
         if spec.data_from:
             raise InvariantBroken(f"{spec.name} has never run, but would start on old data")
         return
-    earlier = list(member.tasks[:-1])
+    earlier_tasks = list(member.tasks[:-1])
     if before.store.loaded and (known := before.record.member(member.name)) is not None:
-        earlier += known.tasks
-    # Whatever is left of one on an agent of another id, its executor will see.
-    here = [one.id for one in earlier if one.agent_id == task.agent_id]
-    if not all(before.known_dead(one) or after.known_dead(one) for one in here):
+        earlier_tasks += known.tasks
+    # If an earlier task runs on this machine under another agent ID, the new executor notices.
+    on_same_agent = [old.id for old in earlier_tasks if old.agent_id == task.agent_id]
+    if not all(
+        before.known_dead(task_id) or after.known_dead(task_id) for task_id in on_same_agent
+    ):
         raise InvariantBroken(f"{spec.name} would have two tasks")
     if not spec.data_from:
         raise InvariantBroken(f"{spec.name} has run before, but would start without its data")
 
 
 def _check_counters(before: Record, after: Record) -> None:
-    """A member's number is never used twice, and counters never go back."""
+    """Raise InvariantBroken if a member's number is used twice, or a counter decreases."""
     if before.epoch != after.epoch:
         return
-    known = {m.name for m in (*before.members, *before.lost_members)}
-    for member in (one for one in after.members if one.outside is None):
-        if member.name not in known and member.number < before.next_member:
+    known_names = {member.name for member in (*before.members, *before.lost_members)}
+    for member in (each for each in after.members if each.outside is None):
+        if member.name not in known_names and member.number < before.next_member:
             raise InvariantBroken(f"{member.name} was used before")
     if (
         after.generation < before.generation

@@ -1,11 +1,13 @@
-"""Former members whose data is kept, as it may have writes that the cluster lacks.
+"""These planners look after leftovers: former members whose data is kept.
 
-A reseed or restore leaves them behind (`choice.py`).  When one returns, its etcd is stopped and its
-data is measured (`orders.py`), by a new task if its own has ended (`tasks.py`).  Its snapshot goes
-to the backup target (`upload.py`), or else into its sandbox (`export.py`).  `release.py` lets it
-go, and `plan.py` puts the steps in order.
+A reseed or restore leaves behind members that may have writes which the new cluster lacks
+(`choice.py`).  When such a member returns, its etcd is stopped and its data is measured
+(`orders.py`): the executor takes a snapshot and reports its revision.  If the member's task has
+exited, a new task does that (`tasks.py`).  The snapshot goes to the backup target (`upload.py`), or
+else into the sandbox (`export.py`).  `release.py` discards the data when the gate allows it,
+`room.py` finds data that blocks a new member, and `plan.py` puts the steps in order.
 
-Data that the record does not know is treated in the same way (`unknown.py`).
+Data that the record does not know is treated in the same way (`cluster/unknown_data.py`).
 
 A member that was removed as corrupt is kept, too.  Its etcd exits by itself, and its data is
 neither measured nor uploaded.

@@ -1,4 +1,8 @@
-"""Which former members stay in the record?"""
+"""These functions choose the former members that stay in the record as leftovers.
+
+A member must be kept if it may have writes that the new cluster lacks, because it may have the only
+copy of them.  A member that was removed as corrupt is kept for a limited time.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of, parts_of
-from etcdmesos.cluster.leftovers.known import returned
+from etcdmesos.cluster.leftovers.known import mark_returned
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
@@ -18,58 +22,90 @@ from etcdmesos.cluster.state.restore import RestorePoint
 
 
 def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
-    """The new leftovers once the seed is the cluster."""
+    """Return the new leftovers for when the seed of `reseed` has become the cluster."""
     assert reseed.chosen is not None
     others = [member for member in model.record.members if member.name != reseed.seed]
-    # A restore over a living cluster has an undo backup instead.
-    newer = [] if reseed.living else [m for m in others if _may_be_newer(model, reseed, m)]
-    corrupt = (m for m in others if m.corrupt and m not in newer and candidate_of(model, m))
+    # A restore over a running cluster keeps an undo backup instead of leftovers.
+    maybe_newer = (
+        []
+        if reseed.living
+        else [member for member in others if _may_be_newer(model, reseed, member)]
+    )
+    corrupt = (
+        member
+        for member in others
+        if member.corrupt and member not in maybe_newer and candidate_of(model, member)
+    )
     # Clients may have written to an abandoned seed, whose data has another member ID.
-    members = (evolve(m, id="") if m.name in reseed.failed_seeds else m for m in newer)
-    awaited = _awaited(model, members, reseed.chosen.revision, now)
-    return (*_corrupt(model, corrupt, now), *(evolve(x, tail=reseed.chosen.tail) for x in awaited))
+    kept = (
+        evolve(member, id="") if member.name in reseed.failed_seeds else member
+        for member in maybe_newer
+    )
+    leftovers = _new_leftovers(model, kept, reseed.chosen.revision, now)
+    return (
+        *_corrupt_leftovers(model, corrupt, now),
+        *(evolve(leftover, tail=reseed.chosen.tail) for leftover in leftovers),
+    )
 
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
-    held, chosen = candidate_of(model, member), reseed.chosen
+    """Return whether `member` may have writes that the copy chosen as the seed lacks."""
+    candidate, chosen = candidate_of(model, member), reseed.chosen
     assert chosen is not None
-    if held is None or copies.of_member(model, member).revision > chosen.revision:
+    if candidate is None or copies.of_member(model, member).revision > chosen.revision:
         return True
     if reseed.point is not None:
-        return False  # the backup was chosen because it is newer than every member that is held
-    position = held.position
-    longer = not chosen.last_term and position.last_index > chosen.last_index
-    return longer or not position.commit_index or position.ahead_of(chosen.position)
+        return False  # the backup was chosen because it is newer than every stopped member
+    position = candidate.position
+    has_longer_log = not chosen.last_term and position.last_index > chosen.last_index
+    return has_longer_log or not position.commit_index or position.ahead_of(chosen.position)
 
 
 def after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
-    """The new leftovers once the member that restored `point` is the cluster."""
-    record, name = model.record, parts_of(point.name)
-    related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)
-    return tuple(_awaited(model, record.lost_members, point.revision if related else 0, now))
+    """Return the new leftovers for when the member that restored `point` is the cluster."""
+    record, backup = model.record, parts_of(point.name)
+    is_of_this_cluster = (backup.origin, backup.generation) == (
+        origin_of(record.framework_id),
+        record.generation,
+    )
+    return tuple(
+        _new_leftovers(model, record.lost_members, point.revision if is_of_this_cluster else 0, now)
+    )
 
 
 def after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
-    """The new leftovers once the corrupt `member` is removed."""
-    return tuple(_corrupt(model, [member], now))
+    """Return the new leftovers for when the corrupt `member` has been removed."""
+    return tuple(_corrupt_leftovers(model, [member], now))
 
 
-def _corrupt(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:
-    """These are not awaited: the time for which they are kept begins now."""
+def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:
+    """Return leftovers for corrupt `members`.
+
+    The scheduler does not wait for these members to return, so their retention period starts now.
+    """
     removed = (advance(member, "removal_begun") for member in members)
-    return (returned(model, leftover, now) for leftover in _awaited(model, removed, 0, now))
+    return (
+        mark_returned(model, leftover, now) for leftover in _new_leftovers(model, removed, 0, now)
+    )
 
 
-def _awaited(model: Model, members: Iterable[Member], base: int, now: float) -> Iterator[Leftover]:
-    record, unix = model.record, model.unix_time(now)
+def _new_leftovers(
+    model: Model, members: Iterable[Member], base: int, now: float
+) -> Iterator[Leftover]:
+    """Return a leftover for each of `members` that may have data in a sandbox or volume.
+
+    `base` is the revision of their cluster from which the new cluster starts, or 0 if it starts
+    from other data.
+    """
+    record, unix_now = model.record, model.unix_time(now)
     return (
         Leftover(
             member=evolve(member, tasks=member.tasks[-1:]),
             cluster_id=record.cluster_id,
             generation=record.generation,
             base=base,
-            since=unix,
-            until=unix + model.settings.keep_for,
+            since=unix_now,
+            until=unix_now + model.settings.keep_for,
         )
         for member in members
         if member.tasks and (member.sandbox or member.volume)

@@ -1,7 +1,7 @@
-"""Without a backup target, has a snapshot that lies on a volume copied into the sandbox.
+"""Without a backup target, a leftover's snapshot is copied from its volume into its sandbox.
 
-The operator reads it through the agent, which shows no file outside the sandbox.  A volume is
-outside, unless the agent uses the isolator `filesystem/linux`.
+The operator downloads the snapshot through the agent, which serves no file outside the sandbox.  A
+volume is outside the sandbox, unless the agent uses the isolator `filesystem/linux`.
 """
 
 from __future__ import annotations
@@ -14,39 +14,45 @@ from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import COPIED, BackupKept, Kept, Means, Sending, UploadTarget
 
 FILE = "leftover.db"
-"""The copy's name in the sandbox."""
-SHARE = 0.5
-"""How much of the sandbox's disk limit the copy may take; the rest is for programs and logs."""
-SECONDS = 60.0
-"""How long it may take, plus the time for its size."""
+"""The copy has this name in the sandbox."""
+MAX_SHARE_OF_DISK = 0.5
+"""The copy may use this share of the sandbox's disk limit.  The rest is for programs and logs."""
+BASE_TIMEOUT_SECONDS = 60.0
+"""The copy may take this long, plus a time that grows with its size."""
 
 
 def ask_for_export(context: Context, leftover: Leftover) -> Context:
-    """Repeat the order until the executor reports the result."""
+    """Ask the executor to copy the snapshot into its sandbox, if that is needed and it fits.
+
+    The command is repeated until the executor reports the result.
+    """
     model, view = context.model, view_of(context.model, leftover)
     snapshot, settings = snapshot_of(model, leftover), model.settings
     if snapshot is None or not leftover.member.volume or settings.backups is not None:
         return context
-    if view.export is not Sending.UNDER_WAY or snapshot.size > SHARE * settings.disk * 2**20:
+    if (
+        view.export is not Sending.UNDER_WAY
+        or snapshot.size > MAX_SHARE_OF_DISK * settings.disk * 2**20
+    ):
         return context
     if context.now < view.upload_at:
         return context.wake_by(view.upload_at)
-    order = BackupKept(
+    command = BackupKept(
         task_id=leftover.task.id,
         epoch=model.record.epoch,
         name=FILE,
         way=UploadTarget(means=Means.FILE, parts=(FILE,), part_bytes=snapshot.size),
-        seconds=SECONDS + snapshot.size / COPIED,
-        idle_seconds=SECONDS,
+        seconds=BASE_TIMEOUT_SECONDS + snapshot.size / COPIED,
+        idle_seconds=BASE_TIMEOUT_SECONDS,
         kept=Kept(path=snapshot.path, sha256=snapshot.sha256, revision=snapshot.revision, term=0),
     )
-    again = context.now + settings.order_again
-    context = with_view(context, leftover, upload_at=again).wake_by(again)
-    return context.emit(message(leftover.member, order))
+    resend_at = context.now + settings.order_again
+    context = with_view(context, leftover, upload_at=resend_at).wake_by(resend_at)
+    return context.emit(message(leftover.member, command))
 
 
 def readable_path(model: Model, leftover: Leftover) -> str:
-    """Where its snapshot is, below its sandbox; "" if it has reported none."""
+    """Return the path of the leftover's snapshot in its sandbox, or "" if none was reported."""
     snapshot = snapshot_of(model, leftover)
     if snapshot is None:
         return ""

@@ -12,17 +12,22 @@ from etcdmesos.cluster.state.record import Leftover
 
 
 def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
-    """With these fields of its view replaced."""
+    """Apply `changes` to the leftover's view, and drop the views of tasks that are obsolete."""
     model = context.model
-    others = {
-        task: one for task, one in model.leftover_views.items() if model.record.leftover_of(task)
+    current_views = {
+        task_id: task_view
+        for task_id, task_view in model.leftover_views.items()
+        if model.record.leftover_of(task_id)
     }
     view = evolve(view_of(model, leftover), **changes)
-    return context.update(leftover_views={**others, leftover.task.id: view})
+    return context.update(leftover_views={**current_views, leftover.task.id: view})
 
 
-def returned(model: Model, leftover: Leftover, now: float) -> Leftover:
-    """`leftover` once its machine is back: the time for which it is kept begins."""
+def mark_returned(model: Model, leftover: Leftover, now: float) -> Leftover:
+    """Mark the leftover's machine as returned, which starts the retention period of its data.
+
+    Nothing changes if it is already marked, or if its data was not found.
+    """
     if leftover.returned or leftover.member.data_gone:
         return leftover
     return evolve(leftover, returned=True, until=model.unix_time(now) + model.settings.keep_for)

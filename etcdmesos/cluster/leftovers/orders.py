@@ -1,4 +1,8 @@
-"""Has the executor of a leftover stop etcd and measure the data, and takes in its reports."""
+"""This planner has a leftover's executor stop etcd and measure the data, and handles its reports.
+
+The etcd must stop because it could serve as a second cluster.  To "hold" is to stop etcd and keep
+its data.  To "measure" is to take a snapshot of that data and report its revision.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +23,16 @@ from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import event_of
 
-MEASURE_AGAIN = 600.0
-"""Seconds until a failed measurement is repeated: the disk may have room by then."""
+MEASURE_RETRY_SECONDS = 600.0
+"""A failed measurement is repeated after this long, because the disk may have room by then."""
 
 
 def take_leftover_report(context: Context) -> Context:
-    """Keep what the executor of a leftover reports."""
+    """Store a report from a leftover's executor in the leftover's view."""
     event, record = event_of(context, ExecutorSaid), context.model.record
-    leftover = next((x for x in record.leftovers if x.task.executor_id == event.executor_id), None)
+    leftover = next(
+        (kept for kept in record.leftovers if kept.task.executor_id == event.executor_id), None
+    )
     if leftover is None:
         return context
     try:
@@ -40,53 +46,64 @@ def take_leftover_report(context: Context) -> Context:
     was_held = hold_report(context.model, leftover) is not None
     context = with_view(context, leftover, report=report)
     if not was_held and hold_report(context.model, leftover) is not None:
+        # etcd has just stopped, so the command to measure can be sent at once.
         return with_view(context, leftover, holds=0, sent_at=None)
     return context
 
 
 def hold_and_measure(context: Context, leftover: Leftover) -> Context:
-    """Send the order that is due, and save the result of the measurement."""
+    """Have the leftover's etcd stopped, then have its data measured, and save the result."""
     model, record = context.model, context.model.record
     report, snapshot = hold_report(model, leftover), snapshot_of(model, leftover)
     if report is None:
-        return _hold(context, leftover)
+        return _stop_etcd(context, leftover)
     if snapshot is not None and not leftover.cluster_id:
+        # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
             return context
         # A quorum has every write that its own cluster ever committed.
-        shared = snapshot.revision if report.cluster_id == record.cluster_id else 0
-        leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared)
+        shared_up_to = snapshot.revision if report.cluster_id == record.cluster_id else 0
+        leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared_up_to)
     if snapshot is not None:
         base = shared_revision(leftover.base, leftover.tail, report.last_term or report.term)
         measured = evolve(leftover, base=base, revision=snapshot.revision, failure="", launches=0)
         return with_leftovers(context, measured)
-    pause = model.settings.order_again
+    resend_after = model.settings.order_again
     if failure := command_failure(report, orders.MeasureCopy):
-        context, pause = with_leftovers(context, evolve(leftover, failure=failure)), MEASURE_AGAIN
+        context, resend_after = (
+            with_leftovers(context, evolve(leftover, failure=failure)),
+            MEASURE_RETRY_SECONDS,
+        )
     measure = orders.MeasureCopy(
         task_id=leftover.task.id, epoch=record.epoch, generation=record.generation
     )
-    return _send(context, leftover, measure, pause)
+    return _send_if_due(context, leftover, measure, resend_after)
 
 
-def _hold(context: Context, leftover: Leftover) -> Context:
+def _stop_etcd(context: Context, leftover: Leftover) -> Context:
+    """Ask the leftover's executor to stop etcd, or kill its task if it keeps ignoring that."""
     model = context.model
     if ignores_hold(model, leftover):
-        # It could serve as a second cluster.  Its data stays, and another task takes that over.
+        # Its etcd could serve as a second cluster.  The data stays, and a new task takes it over.
         return gate.stop_task(context, StopTask.of(leftover.task, force=True))
-    order = gate.leftover_hold_order(model, HoldLeftover(leftover), context.now)
-    if order is None:
+    command = gate.leftover_hold_order(model, HoldLeftover(leftover), context.now)
+    if command is None:
         return context
-    after = _send(context, leftover, order, model.settings.order_again)
-    if after.commands == context.commands:
-        return after
-    return with_view(after, leftover, holds=view_of(model, leftover).holds + 1)
+    updated = _send_if_due(context, leftover, command, model.settings.order_again)
+    if updated.commands == context.commands:
+        return updated  # nothing was sent, so there is no attempt to count
+    return with_view(updated, leftover, holds=view_of(model, leftover).holds + 1)
 
 
-def _send(context: Context, leftover: Leftover, order: orders.Order, pause: float) -> Context:
-    """Mesos may lose a message, so an order is repeated after `pause` seconds."""
+def _send_if_due(
+    context: Context, leftover: Leftover, command: orders.Order, resend_after: float
+) -> Context:
+    """Send `command` to the leftover's executor, at most once every `resend_after` seconds.
+
+    Commands are repeated because Mesos may lose a message.
+    """
     sent_at = view_of(context.model, leftover).sent_at
-    if sent_at is not None and context.now < sent_at + pause:
-        return context.wake_by(sent_at + pause)
+    if sent_at is not None and context.now < sent_at + resend_after:
+        return context.wake_by(sent_at + resend_after)
     context = with_view(context, leftover, sent_at=context.now)
-    return context.wake_by(context.now + pause).emit(message(leftover.member, order))
+    return context.wake_by(context.now + resend_after).emit(message(leftover.member, command))

@@ -1,4 +1,7 @@
-"""The plans for leftovers, as `statecharts/cluster.yaml` names them."""
+"""These actions of `statecharts/cluster.yaml` run each step for every leftover.
+
+The etcd of a leftover must not run, and its data must stay until the gate allows its release.
+"""
 
 from __future__ import annotations
 
@@ -15,35 +18,43 @@ from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 
-Step = Callable[[Context, Leftover], Context]
+LeftoverStep = Callable[[Context, Leftover], Context]
 
 
 def hold_leftovers(context: Context) -> Context:
-    """Stop the etcd of leftovers that have returned, as they could serve as a second cluster, and
-    measure their data."""
-    return _each(context, _if_kept_and_reachable(hold_and_measure))
+    """Stop the etcd of each leftover that has returned, and measure its data.
+
+    If that etcd kept running, it could serve as a second cluster.
+    """
+    return _for_each_leftover(context, _if_kept_and_reachable(hold_and_measure))
 
 
 def release_leftovers(context: Context) -> Context:
-    """Let go of the leftovers that the gate no longer keeps."""
-    return _each(context, release_if_due)
+    """Release the leftovers that the gate no longer requires to be kept."""
+    return _for_each_leftover(context, release_if_due)
 
 
 def keep_leftovers(context: Context) -> Context:
-    """Launch tasks on the data of leftovers that have none, and have their snapshots uploaded."""
-    context = _each(context, launch_task)
+    """Launch a task for each leftover that needs one, and have the snapshots uploaded."""
+    context = _for_each_leftover(context, launch_task)
     for step in (ask_for_upload, ask_for_export):
-        context = _each(context, _if_kept_and_reachable(step))
+        context = _for_each_leftover(context, _if_kept_and_reachable(step))
     return context
 
 
-def _each(context: Context, step: Step) -> Context:
+def _for_each_leftover(context: Context, step: LeftoverStep) -> Context:
+    """Apply `step` to every leftover in the record."""
     for leftover in context.model.record.leftovers:
         context = step(context, leftover)
     return context
 
 
-def _if_kept_and_reachable(step: Step) -> Step:
+def _if_kept_and_reachable(step: LeftoverStep) -> LeftoverStep:
+    """Wrap `step` so that it runs only for a leftover whose executor accepts commands.
+
+    It also skips leftovers that are released, about to be dropped, or kept only as corrupt.
+    """
+
     def guarded(context: Context, leftover: Leftover) -> Context:
         model = context.model
         if leftover.released or leftover.removed_as_corrupt:

@@ -1,4 +1,4 @@
-"""Lets the data of former members go: when the gate no longer keeps it, or the operator asks."""
+"""This planner discards a leftover's data once the gate allows that."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:
-    """Its task becomes a stray, which is killed, and its volume is destroyed."""
+    """Drop `leftover` from the record, or evict it to make room, if the gate allows either.
+
+    In both cases its task becomes a stray, which is killed, and its volume is destroyed.  An
+    evicted leftover stays in the record, but only its backup is left.
+    """
     model, now = context.model, context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):

@@ -1,4 +1,4 @@
-"""Does the data of former members take the room that a new member needs?"""
+"""This query finds the former members whose data uses the capacity that a new member needs."""
 
 from __future__ import annotations
 
@@ -14,15 +14,23 @@ from etcdmesos.mesos.resources import Resource, claim_of, merged, released
 
 
 def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
-    """The former members whose data is the reason why one agent's `offers` are too small."""
-    claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
-    theirs = {claim_of(one) for offer in offers for one in offer.resources} & claims
+    """Return the former members whose data makes one agent's `offers` too small for a member."""
+    kept_claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
+    offered_claims = {
+        claim_of(resource) for offer in offers for resource in offer.resources
+    } & kept_claims
 
-    def freed(resource: Resource) -> Resource:
-        return released(resource) if claim_of(resource) in theirs else resource
+    def as_if_released(resource: Resource) -> Resource:
+        return released(resource) if claim_of(resource) in offered_claims else resource
 
-    emptied = merged(freed(one) for offer in offers for one in offer.resources)
-    tasks = [name for name, agent in running_leftovers(model) if agent == offers[0].agent_id]
-    if not tasks and lacking([evolve(offers[0], resources=emptied)], model.settings):
-        return ()
-    return tuple(sorted({*tasks, *(claim.member for claim in theirs if claim is not None)}))
+    after_release = merged(
+        as_if_released(resource) for offer in offers for resource in offer.resources
+    )
+    running_here = [
+        name for name, agent_id in running_leftovers(model) if agent_id == offers[0].agent_id
+    ]
+    if not running_here and lacking([evolve(offers[0], resources=after_release)], model.settings):
+        return ()  # the agent would be too small even without their data
+    return tuple(
+        sorted({*running_here, *(claim.member for claim in offered_claims if claim is not None)})
+    )

@@ -1,4 +1,4 @@
-"""Has the snapshot of a leftover sent to the backup target.  `backups/` carries that out."""
+"""This planner queues a leftover's snapshot for upload.  `cluster/backups/` then uploads it."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.protocol.orders import Kept
 from etcdmesos.statemachine.asking import doubling
 
-RESEND_AFTER = 60.0
+REUPLOAD_DELAY_SECONDS = 60.0
 
 
 def ask_for_upload(context: Context, leftover: Leftover) -> Context:
-    """Queue its snapshot once no other backup is being taken."""
+    """Queue the leftover's snapshot for upload, once no other backup is in progress."""
     model, backups = context.model, context.model.backups
     snapshot, report = snapshot_of(model, leftover), hold_report(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
@@ -43,21 +43,29 @@ def ask_for_upload(context: Context, leftover: Leftover) -> Context:
 
 
 def note_upload(context: Context, member: str, name: str) -> Context:
-    """Save that the snapshot of that former member was verified at the target."""
+    """Save that the snapshot of the former `member` was verified at the target as `name`."""
     for leftover in context.model.record.leftovers:
         if leftover.name == member and context.model.in_charge:
-            # If the target loses it, it is sent again, but not at once.
-            context = with_view(context, leftover, upload_at=context.now + RESEND_AFTER)
+            # If the target loses the snapshot, it is uploaded again, but not at once.
+            context = with_view(context, leftover, upload_at=context.now + REUPLOAD_DELAY_SECONDS)
             return with_leftovers(context, evolve(leftover, backup=name))
     return context
 
 
 def note_failed_upload(context: Context, task_id: str, reason: str) -> Context:
-    """Retry later.  The cluster's own backups are not affected."""
-    leftover, settings = context.model.record.leftover_of(task_id), context.model.settings.backups
-    if leftover is None or settings is None:
+    """Schedule another upload of a leftover's snapshot, with exponential backoff.
+
+    The failure does not affect the cluster's own backups.
+    """
+    leftover, backup_settings = (
+        context.model.record.leftover_of(task_id),
+        context.model.settings.backups,
+    )
+    if leftover is None or backup_settings is None:
         return context
     failures = view_of(context.model, leftover).failed_uploads + 1
-    again = context.now + doubling(settings.again_first, settings.interval, failures)
-    changes = {"failed_uploads": failures, "upload_failure": reason, "upload_at": again}
-    return with_view(context, leftover, **changes).wake_by(again)
+    retry_at = context.now + doubling(
+        backup_settings.again_first, backup_settings.interval, failures
+    )
+    changes = {"failed_uploads": failures, "upload_failure": reason, "upload_at": retry_at}
+    return with_view(context, leftover, **changes).wake_by(retry_at)

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.lost_record.choice import reports
+from etcdmesos.cluster.lost_record.choice import copy_reports
 from etcdmesos.cluster.lost_record.remains import Remains, possible_copies, recorded_task
 from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.migration.decisions import named
+from etcdmesos.cluster.migration.decisions import by_unique_name
 from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.new_cluster import reads_copies
@@ -19,9 +19,7 @@ from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.migration import Move, MoveStage
-from etcdmesos.cluster.state.model import (
-    Model,
-)
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import (
     NOWHERE,
     Leftover,
@@ -35,50 +33,55 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.labels import Labels
-from etcdmesos.cluster.unknown_data import ended_task, member_on
+from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task
 from etcdmesos.etcd.members import ListedMember, MemberList, addresses, bracketed, place_of
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.mesos.offers import Offer
 
 SKIPPED_EPOCHS = 1000
-"""How far the new epoch is above that of any label.  Schedulers may have taken over since the last
-launch, which no label shows."""
+"""The new epoch is this far above that of any task label.  Other schedulers may have taken over
+since the last launch, and no label shows their epochs."""
 SKIPPED_NUMBERS = 100
-"""How many member numbers are skipped, as members that the master has forgotten may have had
+"""This many member numbers are skipped, because members that the master has forgotten may have had
 them."""
 SKIPPED_GENERATIONS = 100
-"""How far the new generation is above that of any label.  A reseed does not change the seed's
-labels; with a generation that is too low, a later hold would take the seed's data for a failed
-attempt's."""
+"""The new generation is this far above that of any task label.  A reseed does not change the seed's
+labels.  If the generation were too low, a later hold would mistake the seed's data for that of a
+failed attempt."""
 
 
 def empty_record(model: Model, remains: Remains) -> Record:
     """Return a record without members, whose counters are above all that may have been used."""
     settings, labels = model.settings, [labels for _, labels in remains.tasks]
-    seen = [*(each.generation for each in labels), *(each for _, each in generations(model))]
-    generation = max([model.record.generation, *seen]) + SKIPPED_GENERATIONS
+    seen_generations = [
+        *(label.generation for label in labels),
+        *(number for _, number in generations(model)),
+    ]
+    generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
     record = Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
         framework_id=remains.framework.id,
-        epoch=max([model.record.epoch, *(each.epoch for each in labels)]) + SKIPPED_EPOCHS,
+        epoch=max([model.record.epoch, *(label.epoch for label in labels)]) + SKIPPED_EPOCHS,
         target_size=settings.cluster_size,
         sizes_given=(settings.cluster_size,),
         generation=generation,
         attempted_generation=generation,
         starts_from=Origin.ESTABLISHED,
-        next_member=next_member(model, remains),
+        next_member=unused_member_number(model, remains),
         auto_compaction=settings.auto_compaction
         or (remains.auto_compaction if remains.servers else model.record.auto_compaction),
     )
     if reads_copies(model.record):
-        reading = model.record
-        record = evolve(record, protections=reading.protections, extensions=reading.extensions)
+        interim_record = model.record
+        record = evolve(
+            record, protections=interim_record.protections, extensions=interim_record.extensions
+        )
     return with_protections(record, model)
 
 
-def next_member(model: Model, remains: Remains, listed: Iterable[Member] = ()) -> int:
-    """Return a number that no member has had."""
+def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member] = ()) -> int:
+    """Return a member number that is higher than any that may have been used."""
     members = (*listed, *remains.volumes, *(copy.member for copy in model.record.leftovers))
     numbers = [member.number for member in members]
     numbers += [labels.number for _, labels in remains.tasks]
@@ -86,14 +89,15 @@ def next_member(model: Model, remains: Remains, listed: Iterable[Member] = ()) -
     return max(numbers, default=0) + 1 + SKIPPED_NUMBERS
 
 
-def rebuilt(model: Model, remains: Remains, listing: MemberList, now: float) -> Record | Wait:
+def build_record(model: Model, remains: Remains, listing: MemberList, now: float) -> Record | Wait:
     """Return the record of the cluster with this member list, or why the flags do not fit it."""
     record = empty_record(model, remains)
     copies = possible_copies(model, remains, record, now)
     if reads_copies(model.record):
         copies |= {copy.name: copy for copy in model.record.leftovers}
     members = sorted(
-        filter(None, _members(remains, listing, copies, record)), key=lambda m: m.number
+        filter(None, _listed_members(remains, listing, copies, record)),
+        key=lambda member: member.number,
     )
     record = evolve(
         record,
@@ -101,7 +105,7 @@ def rebuilt(model: Model, remains: Remains, listing: MemberList, now: float) -> 
         served=True,
         starts_from=Origin.EMPTY,  # the default, which earlier schedulers can read
         members=tuple(members),
-        next_member=next_member(model, remains, members),
+        next_member=unused_member_number(model, remains, members),
         # The direction of a move is unknown.  In a move out, no member leaves before the operator
         # has started an external one.
         move=Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
@@ -111,81 +115,107 @@ def rebuilt(model: Model, remains: Remains, listing: MemberList, now: float) -> 
     if (blocker := _flags_blocker(record, model.settings)) is not None:
         return Wait(blocker)
     unlisted = (copy for name, copy in copies.items() if record.member(name) is None)
-    record = record.with_leftovers(*_kept(model, remains, unlisted, record))
+    record = record.with_leftovers(*_leftovers_to_keep(model, remains, unlisted, record))
     return with_usable_tls(record, model.settings)
 
 
-def _members(
+def _listed_members(
     remains: Remains, listing: MemberList, copies: dict[str, Leftover], record: Record
 ) -> Iterator[Member | None]:
-    holders = {labels.peer_url: labels.member().name for _, labels in remains.servers}
-    volume = max((copy.member.volume for copy in copies.values()), default=0.0)
-    for unique_name, entry in named(listing.members).items():
-        # Members of different ages may have had one address, so the name decides if there is one.
-        name = entry.name or next((holders[url] for url in entry.peer_urls if url in holders), "")
+    """Yield a member for each entry of etcd's list, or None if the entry is too incomplete.
+
+    Each is built from the best source that remains: its tasks' labels, a copy of its data, or only
+    the entry itself.
+    """
+    name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in remains.servers}
+    volume_size = max((copy.member.volume for copy in copies.values()), default=0.0)
+    for unique_name, entry in by_unique_name(listing.members).items():
+        # Successive members may have had the same address, so prefer the entry's name to its URL.
+        name = entry.name or next(
+            (name_by_peer_url[url] for url in entry.peer_urls if url in name_by_peer_url), ""
+        )
         tasks = [(task, labels) for task, labels in remains.servers if labels.member().name == name]
-        labelled = bool(tasks) and tasks[-1][1].peer_url in entry.peer_urls
+        has_matching_task = bool(tasks) and tasks[-1][1].peer_url in entry.peer_urls
         copy = copies.get(name)
-        if not labelled and _runs_outside(entry):
-            yield _outside(unique_name, entry, record.generation)
-        elif labelled and (copy is None or READS_ONLY not in copy.member.given):
-            yield _member(entry, [task for task, _ in tasks], tasks[-1][1], record.framework_id)
+        if not has_matching_task and _is_external(entry):
+            yield _external_member_from_entry(unique_name, entry, record.generation)
+        elif has_matching_task and (copy is None or READS_ONLY not in copy.member.given):
+            yield _member_from_tasks(
+                entry, [task for task, _ in tasks], tasks[-1][1], record.framework_id
+            )
         elif copy is not None:
-            yield _on_copy(entry, copy.member, tasks[-1][1].member() if tasks else None, record)
+            yield _member_from_copy(
+                entry, copy.member, tasks[-1][1].member() if tasks else None, record
+            )
         else:
-            yield _unseen(entry, record, volume)
+            yield _member_without_task(entry, record, volume_size)
 
 
-def _kept(
+def _leftovers_to_keep(
     model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
     """Yield the copies of former members that may have writes which the cluster lacks."""
-    read, idle = reports(model), {volume.name for volume in remains.volumes}
+    read_copies, idle_volumes = copy_reports(model), {volume.name for volume in remains.volumes}
     for copy in unlisted:
-        if copy.name not in read and copy.name not in idle and copy.task.ended:
+        if copy.name not in read_copies and copy.name not in idle_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
         if READS_ONLY in member.given:
             # Its task may have the ports or the memory that a member needs, so it becomes a stray.
-            member = evolve(member, tasks=(ended_task(member, record),))
+            member = evolve(member, tasks=(placeholder_task(member, record),))
         yield evolve(copy, member=member, launches=0)
 
 
 def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
-    size, here = len(record.members), [m for m in record.members if m.outside is None]
+    """Return why the scheduler's flags do not allow the members of `record`, or None."""
+    size, on_mesos = (
+        len(record.members),
+        [member for member in record.members if member.outside is None],
+    )
     if size > settings.cluster_size:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)
-    if settings.single_instance_per_agent and len({m.agent_id for m in here}) < len(here):
+    if settings.single_instance_per_agent and len({member.agent_id for member in on_mesos}) < len(
+        on_mesos
+    ):
         return Reason(Code.MEMBERS_SHARE_AGENT)
     return None
 
 
-def _member(
+def _member_from_tasks(
     entry: ListedMember, tasks: Sequence[ListedTask], labels: Labels, framework_id: str
 ) -> Member:
-    """Return the member with these tasks.  The last one has its data, and `labels`."""
+    """Build a member from its entry in etcd's list and the tasks that the master lists.
+
+    The last of `tasks` has the member's data, and `labels` are that task's labels.
+    """
     recorded = [recorded_task(task) for task in tasks]
-    holder = recorded[-1]
+    task_with_data = recorded[-1]
     recorded.sort(key=lambda task: number_of(task.id))
     member = evolve(
         labels.member(),
-        agent_id=holder.agent_id,
+        agent_id=task_with_data.agent_id,
         tasks=(*(task for task in recorded[:-1] if not task.ended), recorded[-1]),
-        sandbox=holder.sandbox(framework_id),  # an executor says so only at its start
+        # Derive the path, because an executor reports its sandbox only when it starts.
+        sandbox=task_with_data.sandbox(framework_id),
     )
-    return _as_listed(member, entry)
+    return _with_id_and_role(member, entry)
 
 
-def _as_listed(member: Member, entry: ListedMember) -> Member:
-    """`member`, known only from its launch, completed from etcd's list."""
+def _with_id_and_role(member: Member, entry: ListedMember) -> Member:
+    """Return `member`, known only from its launch, with the ID and role from etcd's list."""
     role = Role.LEARNER if entry.learner else Role.VOTER
     member = evolve(advance(member, "started"), id=entry.id, role=role)
     return member if entry.learner or not entry.name else advance(member, "seen_voting")
 
 
-def _on_copy(entry: ListedMember, copy: Member, launched: Member | None, record: Record) -> Member:
-    """Return the member whose data is `copy`, at the addresses that its peers know."""
+def _member_from_copy(
+    entry: ListedMember, copy: Member, launched: Member | None, record: Record
+) -> Member:
+    """Return the member whose data is `copy`, at the addresses that its peers know.
+
+    `launched` is the member as its last task's labels describe it, if the master still lists one.
+    """
     scheme, host, peer_port = place_of(entry.peer_urls[0])
     client_port = launched.client_port if launched is not None else peer_port + 1
     new_address = "" if copy.address == bracketed(host) else copy.address
@@ -199,37 +229,47 @@ def _on_copy(entry: ListedMember, copy: Member, launched: Member | None, record:
         client_port=place_of(entry.client_urls[0])[2] if entry.client_urls else client_port,
         data_gone=False,
     )
-    return _as_listed(member, entry)
+    return _with_id_and_role(member, entry)
 
 
-def _unseen(entry: ListedMember, record: Record, volume: float) -> Member | None:
+def _member_without_task(entry: ListedMember, record: Record, volume_size: float) -> Member | None:
     """Return a listed member of which the master shows neither a task nor a volume.
 
-    It gets a task that the master does not know, so it is replaced unless its machine returns.
+    It gets a placeholder task that the master does not know, so it is replaced unless its machine
+    returns.  The result is None if the entry has no usable address.
     """
     if not addresses(entry.peer_urls):
         return None
     host = bracketed(place_of(entry.peer_urls[0])[1])
-    nowhere = f"{NOWHERE}{entry.name}"
-    agent = Offer(id="", agent_id=nowhere, hostname=host, address=host, resources=(), attributes={})
-    member = member_on(agent, entry.name, volume)
-    task_id = ended_task(member, record).id if volume else f"{entry.name}-1"
-    task = RecordedTask(id=task_id, purpose=Purpose.SERVER, agent_id=nowhere, executor_id=task_id)
-    return _on_copy(entry, evolve(member, tasks=(task,)), None, record)
+    placeholder_agent_id = f"{NOWHERE}{entry.name}"
+    agent = Offer(
+        id="",
+        agent_id=placeholder_agent_id,
+        hostname=host,
+        address=host,
+        resources=(),
+        attributes={},
+    )
+    member = member_from_volume(agent, entry.name, volume_size)
+    task_id = placeholder_task(member, record).id if volume_size else f"{entry.name}-1"
+    task = RecordedTask(
+        id=task_id, purpose=Purpose.SERVER, agent_id=placeholder_agent_id, executor_id=task_id
+    )
+    return _member_from_copy(entry, evolve(member, tasks=(task,)), None, record)
 
 
-def _runs_outside(entry: ListedMember) -> bool:
-    """Whether a member that the master does not know never had a task.
+def _is_external(entry: ListedMember) -> bool:
+    """Return whether a listed member that the master does not know is an external member.
 
-    One that was taken in may be called like members here.  But it has etcd's own ports, and of
-    these members here would use the lower one for peers.
+    An adopted member may be named like our members.  But etcd's default ports give it away: it uses
+    2380 for peers and 2379 for clients, whereas our members would use the lower port for peers.
     """
     urls = addresses((*entry.peer_urls[:1], *entry.client_urls[:1]))
     return not OURS.fullmatch(entry.name) or [place_of(url)[2] for url in urls] == [2380, 2379]
 
 
-def _outside(name: str, entry: ListedMember, generation: int) -> Member | None:
-    """A member that runs outside, of which etcd's list alone tells."""
+def _external_member_from_entry(name: str, entry: ListedMember, generation: int) -> Member | None:
+    """Build an external member from its entry, or return None if that lacks a name or address."""
     if not (entry.name and addresses(entry.peer_urls)):
         return None
     added = evolve(outsider(name, entry.peer_urls, generation), id=entry.id)

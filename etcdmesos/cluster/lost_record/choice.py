@@ -20,7 +20,7 @@ from etcdmesos.etcd.members import MemberList
 from etcdmesos.protocol.orders import CopyReport
 
 
-def reports(model: Model) -> dict[str, CopyReport]:
+def copy_reports(model: Model) -> dict[str, CopyReport]:
     """Return the executors' reports of readable copies, by member name."""
     return {
         copy.name: report
@@ -29,9 +29,13 @@ def reports(model: Model) -> dict[str, CopyReport]:
     }
 
 
-def stored_list(model: Model, now: float) -> MemberList | Wait:
+def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     """Return the member list of the newest copy, or why it cannot be used yet."""
-    settings, newest, missing = model.settings, newest_copy(reports(model)), missing_copies(model)
+    settings, newest, missing = (
+        model.settings,
+        newest_copy(copy_reports(model)),
+        missing_copies(model),
+    )
     if newest is None:
         copies = model.record.leftovers
         if all(copy.member.data_gone or copy.failure for copy in copies):
@@ -44,10 +48,10 @@ def stored_list(model: Model, now: float) -> MemberList | Wait:
         missing += ("the backup target",)
     if missing and in_force(model).proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
-    progress = model.operator_task
-    until = max(progress.read_at, model.mesos.since) + reseed_timeout(model)
-    if missing and now < until:
-        return Wait(Reason(Code.READING_COPIES, members=missing, left=until - now), until)
+    rebuild = model.operator_task
+    deadline = max(rebuild.read_at, model.mesos.since) + reseed_timeout(model)
+    if missing and now < deadline:
+        return Wait(Reason(Code.READING_COPIES, members=missing, left=deadline - now), deadline)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
 
 
@@ -56,15 +60,17 @@ def missing_copies(model: Model) -> tuple[str, ...]:
 
     A majority of the listed members is not enough, because any other may have become a seed.
     """
-    read = reports(model)
-    newest = newest_copy(read)
-    listed = _listed(newest) if newest is not None else set()
-    highest = max(map(_number, listed), default=0)
-    later = {copy.name for copy in model.record.leftovers if copy.member.number > highest}
-    return tuple(sorted((listed | later) - read.keys(), key=_number))
+    reports = copy_reports(model)
+    newest = newest_copy(reports)
+    listed = _listed_names(newest) if newest is not None else set()
+    highest_listed = max(map(_member_number, listed), default=0)
+    added_later = {
+        copy.name for copy in model.record.leftovers if copy.member.number > highest_listed
+    }
+    return tuple(sorted((listed | added_later) - reports.keys(), key=_member_number))
 
 
-def newest_copy(read: Mapping[str, CopyReport]) -> CopyReport | None:
+def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
     """Return the newest copy of the latest cluster, or None if no copy has a member list.
 
     Revisions cannot order clusters, because some restore tools do not raise them.  But member
@@ -72,50 +78,64 @@ def newest_copy(read: Mapping[str, CopyReport]) -> CopyReport | None:
     """
 
     def cluster_order(report: CopyReport) -> tuple[int, int]:
-        earlier = _predecessors(read, report.cluster_id)
+        predecessors = _predecessors(reports, report.cluster_id)
         lineage = (
-            each for each in read.values() if each.cluster_id in {report.cluster_id, *earlier}
+            other
+            for other in reports.values()
+            if other.cluster_id in {report.cluster_id, *predecessors}
         )
-        return max(map(_highest_number, lineage)), len(earlier)
+        return max(map(_highest_member_number, lineage)), len(predecessors)
 
     def copy_order(report: CopyReport) -> tuple[int, ...]:
         voters = sum(not entry.learner for entry in report.members)
-        return report.revision, _highest_number(report), -len(report.members), voters
+        return report.revision, _highest_member_number(report), -len(report.members), voters
 
-    with_list = (report for report in read.values() if report.members)
-    return max(with_list, key=lambda each: (cluster_order(each), copy_order(each)), default=None)
+    with_list = (report for report in reports.values() if report.members)
+    return max(
+        with_list, key=lambda report: (cluster_order(report), copy_order(report)), default=None
+    )
 
 
-def _predecessors(read: Mapping[str, CopyReport], cluster_id: str) -> set[str]:
-    """Return the other clusters whose newest copy lists a member with this cluster's data."""
-    holders = {name for name, report in read.items() if report.cluster_id == cluster_id}
-    by_age = sorted(read.values(), key=lambda each: (each.revision, _highest_number(each)))
-    lists = {report.cluster_id: _listed(report) for report in by_age if report.members}
-    return {other for other, listed in lists.items() if listed & holders} - {cluster_id}
+def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str]:
+    """Return the IDs of the clusters from which the cluster `cluster_id` was reseeded.
+
+    Such a cluster's newest copy lists a member that now has the data of `cluster_id`.
+    """
+    holders = {name for name, report in reports.items() if report.cluster_id == cluster_id}
+    oldest_first = sorted(
+        reports.values(), key=lambda report: (report.revision, _highest_member_number(report))
+    )
+    members_by_cluster = {
+        report.cluster_id: _listed_names(report) for report in oldest_first if report.members
+    }
+    return {other_id for other_id, listed in members_by_cluster.items() if listed & holders} - {
+        cluster_id
+    }
 
 
 def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     """Return a backup which proves that another cluster has replaced that of `copy`, or ""."""
     backups = installation(model)
     newest = next((backup for backup in backups.backups if not backup.survivor), None)
-    not_later = {copy.cluster_id, *_predecessors(reports(model), copy.cluster_id)}
-    if newest is None or newest.cluster_id in not_later:
+    same_or_earlier = {copy.cluster_id, *_predecessors(copy_reports(model), copy.cluster_id)}
+    if newest is None or newest.cluster_id in same_or_earlier:
         return ""
-    holder = model.record.leftover_of(copy.task_id)
-    if holder is not None and newest.generation <= holder.generation:
+    leftover = model.record.leftover_of(copy.task_id)
+    if leftover is not None and newest.generation <= leftover.generation:
         return ""  # the member was launched after that cluster began
-    later = backups.of_cluster(copy.cluster_id) or newest.revision > copy.revision
-    return newest.name if later else ""
+    is_later = backups.of_cluster(copy.cluster_id) or newest.revision > copy.revision
+    return newest.name if is_later else ""
 
 
-def _listed(report: CopyReport) -> set[str]:
+def _listed_names(report: CopyReport) -> set[str]:
     """Return the names of this framework's members in the copy's list."""
     return {entry.name for entry in report.members if member_name(entry.name) == entry.name} - {""}
 
 
-def _highest_number(report: CopyReport) -> int:
-    return max(map(_number, _listed(report)), default=0)
+def _highest_member_number(report: CopyReport) -> int:
+    """Return the highest member number in the copy's member list, or 0."""
+    return max(map(_member_number, _listed_names(report)), default=0)
 
 
-def _number(name: str) -> int:
+def _member_number(name: str) -> int:
     return int(name.removeprefix("etcd-"))

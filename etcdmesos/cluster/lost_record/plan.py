@@ -1,4 +1,9 @@
-"""This planner takes the steps of -rebuild-record, and explains what they wait for."""
+"""This planner takes the steps of -rebuild-record, and explains what they wait for.
+
+The new record must describe the latest cluster, or old data could be served.  So its member list
+comes from a quorum, or else from the newest copy of the data.  While the copies are read, an
+interim record lists them as leftovers and has no members.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +12,13 @@ from attrs import evolve
 from etcdmesos.cluster.backups.listed import note_target
 from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.connections import read_state
-from etcdmesos.cluster.lost_record.building import empty_record, rebuilt
-from etcdmesos.cluster.lost_record.choice import stored_list
-from etcdmesos.cluster.lost_record.reading import note_copies, note_progress, read_copies
+from etcdmesos.cluster.lost_record.building import build_record, empty_record
+from etcdmesos.cluster.lost_record.choice import member_list_from_copies
+from etcdmesos.cluster.lost_record.reading import (
+    read_copies,
+    reset_timeout_on_progress,
+    save_found_copies,
+)
 from etcdmesos.cluster.lost_record.remains import Remains, find_remains, possible_copies
 from etcdmesos.cluster.observe.store import mistake_about_tls
 from etcdmesos.cluster.queries.new_cluster import reads_copies
@@ -38,24 +47,24 @@ def plan_rebuild(context: Context) -> Context:
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
         return context
-    reading = reads_copies(model.record)
-    if reading and not (model.in_charge and model.mesos.subscribed):
+    reading_copies = reads_copies(model.record)
+    if reading_copies and not (model.in_charge and model.mesos.subscribed):
         return context
     context = read_state(context)
     remains = find_remains(context.model)
     if isinstance(remains, Reason):
         return context
-    if reading:
-        context = note_progress(note_copies(note_target(context), remains))
-    record = _new_record(context.model, remains, context.now)
-    if isinstance(record, Record):
-        return _switch_to(context, record)
-    if reading:
+    if reading_copies:
+        context = reset_timeout_on_progress(save_found_copies(note_target(context), remains))
+    record_or_wait = _new_record(context.model, remains, context.now)
+    if isinstance(record_or_wait, Record):
+        return _switch_to_record(context, record_or_wait)
+    if reading_copies:
         context = plan_look(read_copies(context))
-    elif _no_quorum_confirms(context.model, remains, record.reason):
-        context = _begin_reading(context, remains)
-    context = _ask_for_list(context, remains)
-    return context if record.until is None else context.wake_by(record.until)
+    elif _no_quorum_confirms(context.model, remains, record_or_wait.reason):
+        context = _begin_reading_copies(context, remains)
+    context = _ask_for_member_list(context, remains)
+    return context if record_or_wait.until is None else context.wake_by(record_or_wait.until)
 
 
 def rebuild_blocker(model: Model, now: float) -> Reason:
@@ -65,8 +74,8 @@ def rebuild_blocker(model: Model, now: float) -> Reason:
     remains = find_remains(model)
     if isinstance(remains, Reason):
         return remains
-    record = _new_record(model, remains, now)
-    return record.reason if isinstance(record, Wait) else Reason(Code.SAVING_RECORD)
+    record_or_wait = _new_record(model, remains, now)
+    return record_or_wait.reason if isinstance(record_or_wait, Wait) else Reason(Code.SAVING_RECORD)
 
 
 def _set_record_aside(context: Context) -> Context:
@@ -90,59 +99,90 @@ def _set_record_aside(context: Context) -> Context:
     )
 
 
-def _ask_for_list(context: Context, remains: Remains) -> Context:
+def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     """Ask the running members in turn for a list that a quorum confirms."""
     model, view = context.model, context.model.membership
     if not remains.running or model.under_way(ListMembers):
         return context
-    due = view.ask_at if view.listing is None else max(view.ask_at, view.look_at)
-    if context.now < due:
-        return context.wake_by(due)
-    progress = model.operator_task
-    member = remains.running[progress.tries % len(remains.running)][1].member()
+    due_at = view.ask_at if view.listing is None else max(view.ask_at, view.look_at)
+    if context.now < due_at:
+        return context.wake_by(due_at)
+    rebuild = model.operator_task
+    member = remains.running[rebuild.tries % len(remains.running)][1].member()
     url = member.client_url if model.settings.tls is not None else member.advertised_url
-    context = context.update(operator_task=evolve(progress, tries=progress.tries + 1))
+    context = context.update(operator_task=evolve(rebuild, tries=rebuild.tries + 1))
     return context.ask(ListMembers(client_url=url))
 
 
 def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
-    listing, tasks = model.membership.listing, tuple(task.id for task, _ in remains.running)
-    if not tasks:
+    """Return the rebuilt record, or what the rebuild is waiting for.
+
+    A quorum's member list is used if it includes a running task of the newest generation.
+    Otherwise the list comes from the copies of the data, once they are being read.
+    """
+    listing, running_task_ids = (
+        model.membership.listing,
+        tuple(task.id for task, _ in remains.running),
+    )
+    if not running_task_ids:
         wait = Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name))
     elif listing is None:
         wait = Wait(
-            Reason(Code.WAITING_FOR_MEMBER_LIST, tasks=tasks, said=model.membership.failure)
+            Reason(
+                Code.WAITING_FOR_MEMBER_LIST, tasks=running_task_ids, said=model.membership.failure
+            )
         )
-    elif any(listing.at(x.peer_url) for task, x in remains.running if task.id in remains.newest):
-        return rebuilt(model, remains, listing, now)
+    elif any(
+        listing.at(labels.peer_url)
+        for task, labels in remains.running
+        if task.id in remains.newest_task_ids
+    ):
+        return build_record(model, remains, listing, now)
     else:
-        wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest))))
-    stored = stored_list(model, now) if reads_copies(model.record) else wait
-    return stored if isinstance(stored, Wait) else rebuilt(model, remains, stored, now)
+        wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest_task_ids))))
+    list_or_wait = member_list_from_copies(model, now) if reads_copies(model.record) else wait
+    return (
+        list_or_wait
+        if isinstance(list_or_wait, Wait)
+        else build_record(model, remains, list_or_wait, now)
+    )
 
 
 def _no_quorum_confirms(model: Model, remains: Remains, blocker: Reason) -> bool:
-    """Return whether every running member has been asked for the list without success."""
+    """Return whether no quorum can confirm a member list, so that the copies must be read.
+
+    That is so if no task runs, if the list lacks the newest tasks, or if every running member has
+    been asked without success.
+    """
     if blocker.code is Code.WAITING_FOR_MEMBER_LIST:
         all_asked = model.operator_task.tries >= len(remains.running)
         return all_asked and not model.under_way(ListMembers)
     return blocker.code in (Code.NO_TASKS_TO_REBUILD_FROM, Code.TASKS_NOT_LISTED)
 
 
-def _begin_reading(context: Context, remains: Remains) -> Context:
+def _begin_reading_copies(context: Context, remains: Remains) -> Context:
+    """Switch to an interim record that lists each possible copy of the data, if there are any."""
     record = empty_record(context.model, remains)
     copies = possible_copies(context.model, remains, record, context.now)
-    return _switch_to(context, record.with_leftovers(*copies.values())) if copies else context
+    return (
+        _switch_to_record(context, record.with_leftovers(*copies.values())) if copies else context
+    )
 
 
-def _switch_to(context: Context, record: Record) -> Context:
+def _switch_to_record(context: Context, record: Record) -> Context:
+    """Replace the model's record with `record`, and reset what depended on the old one.
+
+    The scheduler exits instead if its TLS flags do not fit `record`.
+    """
     model = context.model
-    if mistake := mistake_about_tls(record, model.settings):
-        return context.emit(Exit(status=2, reason=mistake))
-    mesos = evolve(model.mesos, unaccounted=frozenset())  # those of an outdated record
-    running = {i: status for i, status in model.tasks.items() if status.state in ALIVE}
+    if tls_error := mistake_about_tls(record, model.settings):
+        return context.emit(Exit(status=2, reason=tls_error))
+    mesos = evolve(model.mesos, unaccounted=frozenset())  # these tasks were in the old record
+    running = {task_id: status for task_id, status in model.tasks.items() if status.state in ALIVE}
     if mesos.subscribed:
-        mesos = mesos.asking_for([task.id for m in record.members for task in m.tasks], context.now)
+        mesos = mesos.asking_for(
+            [task.id for member in record.members for task in member.tasks], context.now
+        )
     return context.update(
         record=record,
         tasks={**ended_on_record(record), **running},

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.tasks import LAUNCHES, launch_task
-from etcdmesos.cluster.lost_record.building import next_member
-from etcdmesos.cluster.lost_record.choice import missing_copies, reports
+from etcdmesos.cluster.leftovers.tasks import MAX_LAUNCHES, launch_task
+from etcdmesos.cluster.lost_record.building import unused_member_number
+from etcdmesos.cluster.lost_record.choice import copy_reports, missing_copies
 from etcdmesos.cluster.lost_record.remains import Remains, possible_copies
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, view_of
 from etcdmesos.cluster.state.model import QUESTIONS, Context, Questioned, with_leftovers
@@ -19,70 +19,77 @@ from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy
 
-LOOK_AGAIN = 30.0
+RETRY_SECONDS = 30.0
 """A needed copy whose tasks keep failing is tried again after this many seconds."""
 
 
-def note_copies(context: Context, remains: Remains) -> Context:
+def save_found_copies(context: Context, remains: Remains) -> Context:
     """Save the copies that the master shows, and those that have moved to another address."""
     model = context.model
-    for name, found in possible_copies(model, remains, model.record, context.now).items():
-        known = model.record.leftover(name)
-        status = model.tasks.get(found.task.id)
-        runs = status is not None and status.state in ALIVE
-        if known is None or (runs and known.task.ended and not is_running(model, known)):
-            context = with_leftovers(context, found)
+    for name, copy in possible_copies(model, remains, model.record, context.now).items():
+        saved = model.record.leftover(name)
+        status = model.tasks.get(copy.task.id)
+        task_is_alive = status is not None and status.state in ALIVE
+        if saved is None or (task_is_alive and saved.task.ended and not is_running(model, saved)):
+            context = with_leftovers(context, copy)
         elif any(volume.name == name for volume in remains.volumes):
-            member = evolve(known.member, host=found.member.host, hostname=found.member.hostname)
-            context = with_leftovers(context, evolve(known, member=member))
-    highest = max((copy.member.number for copy in context.model.record.leftovers), default=0)
-    if highest < model.record.next_member:
+            member = evolve(saved.member, host=copy.member.host, hostname=copy.member.hostname)
+            context = with_leftovers(context, evolve(saved, member=member))
+    highest_number = max((copy.member.number for copy in context.model.record.leftovers), default=0)
+    if highest_number < model.record.next_member:
         return context
-    return context.update_record(next_member=next_member(context.model, remains))
+    return context.update_record(next_member=unused_member_number(context.model, remains))
 
 
 def read_copies(context: Context) -> Context:
     """Launch a task on each copy that has none, and ask each executor for its member list."""
     missing = missing_copies(context.model)
     # The newest members go first, because an agent may have room for only one task.
-    for copy in sorted(context.model.record.leftovers, key=lambda each: -each.member.number):
+    for copy in sorted(
+        context.model.record.leftovers, key=lambda leftover: -leftover.member.number
+    ):
         if accepts_commands(context.model, copy):
-            context = _ask(context, copy)
+            context = _ask_for_description(context, copy)
         elif copy.member.data_gone and copy.name not in missing:
             continue
-        elif copy.launches < LAUNCHES:
+        elif copy.launches < MAX_LAUNCHES:
             context = launch_task(context, copy)
         elif copy.name in missing and copy.task.ended:
-            context = _look_again(context, copy)
+            context = _allow_more_launches(context, copy)
     return context
 
 
-def note_progress(context: Context) -> Context:
+def reset_timeout_on_progress(context: Context) -> Context:
     """Restart the timeout for the missing copies whenever another copy has been read."""
-    progress, read = context.model.operator_task, frozenset(reports(context.model))
-    if read == progress.read:
+    rebuild, read_names = context.model.operator_task, frozenset(copy_reports(context.model))
+    if read_names == rebuild.read:
         return context
-    return context.update(operator_task=evolve(progress, read=read, read_at=context.now))
+    return context.update(operator_task=evolve(rebuild, read=read_names, read_at=context.now))
 
 
-def _look_again(context: Context, copy: Leftover) -> Context:
-    due = view_of(context.model, copy).ended_at + LOOK_AGAIN
-    if context.now < due:
-        return context.wake_by(due)
+def _allow_more_launches(context: Context, copy: Leftover) -> Context:
+    """Reset the launch count of `copy` after a delay, so that a task is launched on it again."""
+    due_at = view_of(context.model, copy).ended_at + RETRY_SECONDS
+    if context.now < due_at:
+        return context.wake_by(due_at)
     return with_leftovers(context, evolve(copy, launches=0))
 
 
-def _ask(context: Context, copy: Leftover) -> Context:
+def _ask_for_description(context: Context, copy: Leftover) -> Context:
+    """Ask the executor of `copy` to describe its data, until it has reported a member list."""
     model, task_id = context.model, copy.task.id
     report = model.copies.get(task_id)
     if report is not None and report.members:
         return context
-    asked = model.questioned.get(task_id, Questioned())
-    if context.now < asked.again_at:
-        return context.wake_by(asked.again_at)
-    # An earlier executor ignores the request for a list, but it still reports its cluster.
-    with_members = report is not None or asked.times < QUESTIONS
+    requests = model.questioned.get(task_id, Questioned())
+    if context.now < requests.again_at:
+        return context.wake_by(requests.again_at)
+    # An executor of an earlier version ignores a request that asks for the member list.  Ask it
+    # without that, so that it at least reports its cluster.
+    with_members = report is not None or requests.times < QUESTIONS
     command = DescribeCopy(task_id=task_id, epoch=model.record.epoch, with_members=with_members)
-    asked = Questioned(times=asked.times + 1, again_at=context.now + model.settings.order_again)
-    context = context.update(questioned={**model.questioned, task_id: asked})
-    return context.wake_by(asked.again_at).emit(message(copy.member, command))
+    requests = Questioned(
+        times=requests.times + 1, again_at=context.now + model.settings.order_again
+    )
+    context = context.update(questioned={**model.questioned, task_id: requests})
+    return context.wake_by(requests.again_at).emit(message(copy.member, command))

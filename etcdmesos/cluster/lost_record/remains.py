@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.record import (
     number_of,
 )
 from etcdmesos.cluster.tasks.labels import Labels
-from etcdmesos.cluster.unknown_data import ended_task, member_on, unread
+from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task, unread_leftover
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
@@ -26,7 +26,7 @@ from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
 
 @frozen(kw_only=True)
 class Remains:
-    """The master still knows this much about a cluster."""
+    """These are the framework, tasks and volumes of a cluster that the master still knows."""
 
     framework: ListedFramework
     tasks: tuple[tuple[ListedTask, Labels], ...] = ()
@@ -45,34 +45,36 @@ class Remains:
         return [(task, labels) for task, labels in self.servers if task in self.framework.tasks]
 
     @property
-    def newest(self) -> frozenset[str]:
+    def newest_task_ids(self) -> frozenset[str]:
         """Return the IDs of the running tasks with the highest generation."""
         highest = max((labels.generation for _, labels in self.running), default=0)
         return frozenset(task.id for task, labels in self.running if labels.generation == highest)
 
     @property
     def auto_compaction(self) -> str:
-        """Return the setting of the member that was added last, or ""."""
+        """Return the auto-compaction setting of the member that was added last, or ""."""
         settings = ((labels.number, labels.auto_compaction) for _, labels in self.servers)
         return max(settings, default=(0, ""))[1]
 
 
 def find_remains(model: Model) -> Remains | Reason:
     """Return the cluster to rebuild the record from, or why there is none yet."""
-    state, name = model.mesos.state, model.settings.cluster_name
+    state, cluster_name = model.mesos.state, model.settings.cluster_name
     if model.mesos.removed:
-        return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=model.record.framework_id)
+        return Reason(
+            Code.FRAMEWORK_REMOVED, cluster=cluster_name, framework=model.record.framework_id
+        )
     if state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
-    own = _remains_of(model, model.record.framework_id)
+    own_remains = _remains_of(model, model.record.framework_id)
     if reads_copies(model.record):
-        return own
+        return own_remains
     listed = [_remains_of(model, framework.id) for framework in state.frameworks]
     # A new master knows a framework without tasks only from the labels of its volumes.
     candidates = (
         [remains for remains in listed if remains.running]
         or [remains for remains in listed if remains.tasks or remains.volumes]
-        or ([own] if own.volumes else [])
+        or ([own_remains] if own_remains.volumes else [])
         or [_remains_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
     )
     # A new master waits ten minutes for agents that have returned with other IDs.  The copies of a
@@ -81,15 +83,20 @@ def find_remains(model: Model) -> Remains | Reason:
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     if len(candidates) > 1:
         ids = tuple(sorted(remains.framework.id for remains in candidates))
-        return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=name)
-    return candidates[0] if candidates else Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=name)
+        return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=cluster_name)
+    return (
+        candidates[0] if candidates else Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
+    )
 
 
 def _remains_of(model: Model, framework_id: str) -> Remains:
+    """Collect the tasks and idle volumes of this cluster that belong to `framework_id`."""
     state = model.mesos.state
     assert state is not None
     forgotten = ListedFramework(id=framework_id, name="", active=False, connected=False, tasks=())
-    framework = next((each for each in state.frameworks if each.id == framework_id), forgotten)
+    framework = next(
+        (listed for listed in state.frameworks if listed.id == framework_id), forgotten
+    )
     tasks = [
         (task, labels)
         for task in (*framework.completed, *framework.tasks)
@@ -100,16 +107,16 @@ def _remains_of(model: Model, framework_id: str) -> Remains:
         for volume in agent.resources:
             name, _, owner = volume_id(volume).partition(".")
             if owner == framework_id and name and member_name(name) == name:
-                volumes.append(member_on(agent, name, volume.amount))
+                volumes.append(member_from_volume(agent, name, volume.amount))
     return Remains(
-        framework=framework, tasks=tuple(sorted(tasks, key=_recency)), volumes=tuple(volumes)
+        framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=tuple(volumes)
     )
 
 
-def _recency(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
-    """Sort the task last that has an address now.
+def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
+    """Return a sort key that puts the task that now uses an address after its former users.
 
-    Tasks that have exited may have had that address, and so may an unreachable earlier task.
+    Tasks that have exited may have had the same address, and so may an unreachable earlier task.
     """
     task, labels = labelled
     return task.state in (*ALIVE, *MAY_RUN), labels.number, number_of(task.id)
@@ -129,7 +136,7 @@ def recorded_task(task: ListedTask) -> RecordedTask:
 def possible_copies(
     model: Model, remains: Remains, record: Record, now: float
 ) -> dict[str, Leftover]:
-    """Return, by member name, each sandbox or volume that may have data."""
+    """Return a leftover for each sandbox or volume that may have data, by member name."""
     assert model.mesos.state is not None
     members: dict[str, Member] = {}
     destroyed = set()
@@ -143,10 +150,17 @@ def possible_copies(
     for name, member in members.items():
         connected = member.agent_id in model.mesos.state.registered_agents
         if member.volume and member.tasks[-1].ended and connected:
+            # Presume that the volume was destroyed, unless it is among the idle ones below.
             destroyed.add(name)
     for volume in remains.volumes:
         destroyed.discard(volume.name)
-        known = members.get(volume.name) or evolve(volume, tasks=(ended_task(volume, record),))
+        known = members.get(volume.name) or evolve(
+            volume, tasks=(placeholder_task(volume, record),)
+        )
         members[volume.name] = evolve(known, host=volume.host, hostname=volume.hostname)
-    unix = model.unix_time(now)
-    return {name: unread(m, record, unix) for name, m in members.items() if name not in destroyed}
+    unix_now = model.unix_time(now)
+    return {
+        name: unread_leftover(member, record, unix_now)
+        for name, member in members.items()
+        if name not in destroyed
+    }

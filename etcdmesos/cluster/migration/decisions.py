@@ -1,6 +1,6 @@
-"""Decisions about a move: the events of `statecharts/move.yaml`, and what each changes.
+"""These are the events and actions of `statecharts/move.yaml`.
 
-They only change the model and its record; `decisions.decide` records the stage.
+The actions change only the model and its record.  `cluster.decisions.decide` saves the new stage.
 """
 
 from __future__ import annotations
@@ -25,106 +25,117 @@ Entry = TypeVar("Entry", FoundMember, ListedMember)
 
 @frozen(kw_only=True)
 class Adopted(Decision):
-    """A living cluster was found, and nothing stands in the way."""
+    """A running cluster was found, and nothing blocks its adoption."""
 
     cluster: FoundCluster
 
 
 @frozen(kw_only=True)
 class InwardOrdered(Decision):
-    """The operator wants all members here."""
+    """The operator has asked to move all members to Mesos."""
 
 
 @frozen(kw_only=True)
 class OutwardOrdered(Decision):
-    """The operator wants all members outside."""
+    """The operator has asked to move all members out of Mesos."""
 
 
 @frozen(kw_only=True)
 class OutsiderInvited(Decision):
-    """The operator will start another member outside."""
+    """The operator has announced another external member, and will start it."""
 
     name: str
     peer_url: str
 
 
 @frozen(kw_only=True)
-class AllInside(Decision):
-    """No member is left outside."""
+class AllMembersOnMesos(Decision):
+    """No external member is left."""
 
 
 @frozen(kw_only=True)
-class AllOutside(Decision):
-    """No member is left here."""
+class AllMembersExternal(Decision):
+    """No member is left on Mesos."""
 
 
-def record_outsiders(context: Context) -> Context:
-    """Make the members of the cluster that was found ours, in a single write of the record."""
-    found = event_of(context, Adopted).cluster
-    return evolve(context, model=taken_in(context.model, found, context.now))
+def save_adopted_cluster(context: Context) -> Context:
+    """Add all members of the adopted cluster to the record, in a single write."""
+    cluster = event_of(context, Adopted).cluster
+    return evolve(context, model=taken_in(context.model, cluster, context.now))
 
 
-def taken_in(model: Model, found: FoundCluster, now: float) -> Model:
-    """`model` with the cluster that was found as ours."""
-    record, generation, names = model.record, model.record.next_generation, named(found.members)
-    used = [re.fullmatch(r"etcd-(\d{1,9})", name) for name in names]
+def taken_in(model: Model, cluster: FoundCluster, now: float) -> Model:
+    """Return `model` as it is once the external `cluster` has been adopted."""
+    record, generation, members = (
+        model.record,
+        model.record.next_generation,
+        by_unique_name(cluster.members),
+    )
+    name_matches = [re.fullmatch(r"etcd-(\d{1,9})", name) for name in members]
     record = evolve(
         record,
         generation=generation,
         attempted_generation=generation,
-        cluster_id=found.cluster_id,
+        cluster_id=cluster.cluster_id,
         served=True,
         starts_from=Origin.EMPTY,
-        members=tuple(_found(one, name, generation) for name, one in names.items()),
-        target_size=max(record.target_size, len(names))
+        members=tuple(_adopted_voter(member, name, generation) for name, member in members.items()),
+        target_size=max(record.target_size, len(members))
         if model.settings.cluster_size_given
-        else len(names),
-        # So that no member here gets the name of one outside.
-        next_member=max([record.next_member, *(int(one[1]) + 1 for one in used if one)]),
-        auto_compaction=model.settings.auto_compaction or found.compaction,
+        else len(members),
+        # Skip the numbers of external members, so that no new member gets the name of one.
+        next_member=max(
+            [record.next_member, *(int(match[1]) + 1 for match in name_matches if match)]
+        ),
+        auto_compaction=model.settings.auto_compaction or cluster.compaction,
         move=Move(stage=MoveStage.IN, began=model.unix_time(now)),
     )
     views = {
-        name: MemberView(latest=one.health, latest_at=now, moved_at=now, probe_at=now)
-        for name, one in names.items()
+        name: MemberView(latest=member.health, latest_at=now, moved_at=now, probe_at=now)
+        for name, member in members.items()
     }
     return evolve(model, record=record, views=views, membership=MembershipView(), attempt_since=now)
 
 
-def named(members: Sequence[Entry]) -> dict[str, Entry]:
-    """The members by names that are unique, as etcd's are not always."""
-    counts = Counter(one.name for one in members)
+def by_unique_name(members: Sequence[Entry]) -> dict[str, Entry]:
+    """Return `members` by name, made unique by the end of the member's ID where necessary.
+
+    etcd does not require the names of members to be unique.
+    """
+    counts = Counter(member.name for member in members)
     return {
-        one.name if counts[one.name] == 1 else f"{one.name}-{one.id[-4:]}": one for one in members
+        member.name if counts[member.name] == 1 else f"{member.name}-{member.id[-4:]}": member
+        for member in members
     }
 
 
-def _found(one: FoundMember, name: str, generation: int) -> Member:
-    version = one.health.version if one.health is not None else ""
-    joined = evolve(outsider(name, one.peer_urls, generation), id=one.id, etcd_version=version)
-    return evolve(with_client_url(joined, one.client_url), role=Role.VOTER, step=Step.VOTER)
+def _adopted_voter(voter: FoundMember, name: str, generation: int) -> Member:
+    """Return the record entry for an external voter that was found in the adopted cluster."""
+    version = voter.health.version if voter.health is not None else ""
+    member = evolve(outsider(name, voter.peer_urls, generation), id=voter.id, etcd_version=version)
+    return evolve(with_client_url(member, voter.client_url), role=Role.VOTER, step=Step.VOTER)
 
 
-def record_way_out(context: Context) -> Context:
-    """Put the way out on record."""
+def begin_move_out(context: Context) -> Context:
+    """Save that the cluster is moving out of Mesos."""
     began = context.model.unix_time(context.now)
     return context.update_record(move=Move(stage=MoveStage.OUT, began=began))
 
 
-def record_invitation(context: Context) -> Context:
-    """Note whom the operator will start; the last one counts."""
+def save_invitation(context: Context) -> Context:
+    """Save the external member that the operator will start, replacing any earlier invitation."""
     event = event_of(context, OutsiderInvited)
-    invited = Invitation(name=event.name, peer_url=event.peer_url)
-    return context.update_move(invited=invited)
+    invitation = Invitation(name=event.name, peer_url=event.peer_url)
+    return context.update_move(invited=invitation)
 
 
-def forget_invitation(context: Context) -> Context:
-    """Nobody is to be started outside any more."""
+def clear_invitation(context: Context) -> Context:
+    """Cancel the invitation of an external member, if there is one."""
     return context.update_move(invited=None)
 
 
-def end_here(context: Context) -> Context:
-    """End the framework, as an uninstalling does."""
+def begin_uninstall(context: Context) -> Context:
+    """Start to uninstall the framework, now that all members run outside Mesos."""
     return context.update_record(uninstalling=True)
 
 
@@ -133,11 +144,11 @@ MOVE: Machine[Context] = Machine(
     actions={
         action.__name__: action
         for action in (
-            record_outsiders,
-            record_way_out,
-            record_invitation,
-            forget_invitation,
-            end_here,
+            save_adopted_cluster,
+            begin_move_out,
+            save_invitation,
+            clear_invitation,
+            begin_uninstall,
         )
     },
 )

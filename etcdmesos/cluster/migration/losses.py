@@ -1,53 +1,65 @@
-"""What an adopted cluster would lose.  Each loss is a blocker unless -adopt-accept names it."""
+"""These queries find what a cluster would lose by its adoption: quota, or the v2 API.
+
+Each loss is a blocker unless -adopt-accept names it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.migration.decisions import named
+from etcdmesos.cluster.migration.decisions import by_unique_name
 from etcdmesos.cluster.queries.quota import quota_limit_flag
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api
 
-QUOTA, V2, PEERS = "quota", "v2", "peers"
-ACCEPTABLE = (QUOTA, V2, PEERS)
+ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS = "quota", "v2", "peers"
+ACCEPTABLE = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
+"""These are the values of -adopt-accept."""
 
 
-def losses(found: FoundCluster, settings: Settings) -> Iterator[Reason]:
-    """The losses that the operator has not accepted."""
+def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]:
+    """Yield a blocker for each loss that the operator has not accepted."""
     accepted, quota = set(settings.adopt_accept), mebibytes(settings.quota_bytes)
-    theirs = _larger_quota(found, settings)
-    if theirs and QUOTA not in accepted and not _default_with_room(found, settings):
+    larger_quota = _larger_quota_text(cluster, settings)
+    if (
+        larger_quota
+        and ACCEPT_QUOTA not in accepted
+        and not _is_default_quota_and_data_fits(cluster, settings)
+    ):
         yield Reason(
-            Code.OUTSIDERS_QUOTA, theirs=theirs, quota=quota, limit=quota_limit_flag(settings)
+            Code.OUTSIDERS_QUOTA, theirs=larger_quota, quota=quota, limit=quota_limit_flag(settings)
         )
-    if V2 not in accepted and any(one.v2 is V2Api.IN_USE for one in found.members):
+    if ACCEPT_V2 not in accepted and any(member.v2 is V2Api.IN_USE for member in cluster.members):
         yield Reason(Code.OUTSIDERS_V2_KEYS)
-    for name, one in named(found.members).items():
-        if one.unmeasured and not {QUOTA, V2} <= accepted:
-            yield Reason(Code.OUTSIDER_UNMEASURED, member=name, said=one.unmeasured, quota=quota)
+    for name, member in by_unique_name(cluster.members).items():
+        if member.unmeasured and not {ACCEPT_QUOTA, ACCEPT_V2} <= accepted:
+            yield Reason(Code.OUTSIDER_UNMEASURED, member=name, said=member.unmeasured, quota=quota)
 
 
-def tolerated(found: FoundCluster, settings: Settings) -> Iterator[str]:
-    """The losses that are not blockers."""
-    blockers = {reason.code for reason in losses(found, settings)}
-    if (theirs := _larger_quota(found, settings)) and Code.OUTSIDERS_QUOTA not in blockers:
-        yield f"the quota shrinks from {theirs} to {mebibytes(settings.quota_bytes)}"
-    serves_v2 = any(one.v2 is not V2Api.OFF for one in found.members)
-    if serves_v2 and Code.OUTSIDERS_V2_KEYS not in blockers:
+def tolerated_losses(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
+    """Yield a note for each loss that does not block the adoption."""
+    blocker_codes = {reason.code for reason in loss_blockers(cluster, settings)}
+    if (
+        larger_quota := _larger_quota_text(cluster, settings)
+    ) and Code.OUTSIDERS_QUOTA not in blocker_codes:
+        yield f"the quota shrinks from {larger_quota} to {mebibytes(settings.quota_bytes)}"
+    serves_v2 = any(member.v2 is not V2Api.OFF for member in cluster.members)
+    if serves_v2 and Code.OUTSIDERS_V2_KEYS not in blocker_codes:
         yield "the external members serve the v2 API, but new members do not"
 
 
-def _larger_quota(found: FoundCluster, settings: Settings) -> str:
-    """The old members' quota in words, if new members get less; else ""."""
-    if found.quota < 0:
+def _larger_quota_text(cluster: FoundCluster, settings: Settings) -> str:
+    """Return the external members' quota as text if new members get less, or else ""."""
+    if cluster.quota < 0:
         return "unlimited"
-    return mebibytes(found.quota) if found.quota > settings.quota_bytes else ""
+    return mebibytes(cluster.quota) if cluster.quota > settings.quota_bytes else ""
 
 
-def _default_with_room(found: FoundCluster, settings: Settings) -> bool:
-    """Whether the old quota is only etcd's default, and the database needs at most half of the new
-    one.  The scheduler's default is smaller than etcd's, which must not block every adoption."""
-    sizes = [one.health.db_size for one in found.members if one.health is not None]
-    return found.quota == ETCD_DEFAULT_QUOTA and 2 * max(sizes, default=0) <= settings.quota_bytes
+def _is_default_quota_and_data_fits(cluster: FoundCluster, settings: Settings) -> bool:
+    """Return whether the old quota is etcd's default, and the data fits the new quota twice.
+
+    The scheduler's default quota is smaller than etcd's, and that must not block every adoption.
+    """
+    sizes = [member.health.db_size for member in cluster.members if member.health is not None]
+    return cluster.quota == ETCD_DEFAULT_QUOTA and 2 * max(sizes, default=0) <= settings.quota_bytes

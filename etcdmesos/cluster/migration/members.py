@@ -1,4 +1,4 @@
-"""Members outside: how one is put on record, and what etcd's list tells of it.  Pure."""
+"""These pure functions build the record's external members, and update them from etcd's list."""
 
 from __future__ import annotations
 
@@ -14,24 +14,31 @@ from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
 
 OURS = re.compile(r"etcd-\d+")
-"""What members here are called."""
+"""The names of members on Mesos match this pattern."""
 
 
 def uninstall_blocker(record: Record) -> Reason | None:
-    """Return why external members prevent an uninstall, or None."""
-    # Those declared dead have a task that stands for their end, and who has not started no address.
-    living = [m.name for m in external_members(record) if m.client_url and not m.tasks]
-    outside = ", ".join(living)
-    if not outside or len(external_members(record)) == len(record.members):
+    """Return why an unfinished migration blocks an uninstall, or None if none does.
+
+    While members run both on Mesos and outside, an uninstall would leave the external ones without
+    a quorum.
+    """
+    # An external member that was declared dead has a placeholder task.  One that has not started
+    # has no client URL.
+    running = [
+        member.name for member in external_members(record) if member.client_url and not member.tasks
+    ]
+    names = ", ".join(running)
+    if not names or len(external_members(record)) == len(record.members):
         return None
     return refusal(
-        f"{outside} would be left without a quorum: first finish the migration with etcd-mesos-ctl "
+        f"{names} would be left without a quorum: first finish the migration with etcd-mesos-ctl "
         "move-out or move-in"
     )
 
 
 def outsider(name: str, peer_urls: tuple[str, ...], generation: int) -> Member:
-    """The learner of that name that is to join from outside."""
+    """Return a new external member: a learner that has yet to be added to etcd."""
     scheme, host, peer_port = place_of(addresses(peer_urls)[0])
     return Member(
         name=name,
@@ -50,21 +57,23 @@ def outsider(name: str, peer_urls: tuple[str, ...], generation: int) -> Member:
 
 
 def with_client_url(member: Member, client_url: str) -> Member:
-    """`member`, an outsider, with the address where it is asked from now on."""
+    """Return the external `member` with the client URL at which it is probed from now on."""
     assert member.outside is not None
     outside = evolve(member.outside, client_url=client_url)
     return evolve(member, client_port=place_of(client_url)[2], outside=outside)
 
 
 def as_listed(member: Member, entry: ListedMember) -> Member:
-    """`member`, an outsider, as etcd lists it: its operator may give it other addresses, and it
-    tells where it serves clients once it has started."""
+    """Return the external `member`, updated from its entry in etcd's member list.
+
+    The operator may change its peer URLs.  Its name and client URLs appear once it has started.
+    """
     assert member.outside is not None
     if entry.peer_urls != member.outside.peer_urls:
         member = evolve(member, outside=evolve(member.outside, peer_urls=entry.peer_urls))
     if entry.name and member.step is Step.LAUNCHING:
         member = advance(member, "started")
-    served = addresses(entry.client_urls)
-    if member.client_url or not served:
+    client_urls = addresses(entry.client_urls)
+    if member.client_url or not client_urls:
         return member
-    return with_client_url(member, from_elsewhere(min(served, key=is_local), member.peer_url))
+    return with_client_url(member, from_elsewhere(min(client_urls, key=is_local), member.peer_url))

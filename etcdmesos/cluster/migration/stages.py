@@ -1,7 +1,7 @@
-"""A move, in or out: what the operator asks of it, who is to leave, and when it is over.
+"""This planner marks the members that a move replaces, and detects when the move is complete.
 
-The exchange itself is that of every replacement (`membership/`).  Here members are only marked: an
-outsider that is to leave, or a member here while the cluster moves out.
+During an adoption it marks external members as leaving, and during a move-out those on Mesos.
+`membership/` then replaces them like any other member.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.migration.decisions import (
     MOVE,
-    AllInside,
-    AllOutside,
+    AllMembersExternal,
+    AllMembersOnMesos,
 )
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.queries.members import external_members
@@ -22,47 +22,48 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_MOVE, Member, Step
 from etcdmesos.statemachine.context import SOON
 
-# The operator's requests
-
 NOT_STARTED = (Step.ADDING, Step.LAUNCHING)
-
-
-# The plan
-
-DIAGNOSE_EVERY = 60.0
-"""Seconds between two trial handshakes while the adoption is stopped."""
+"""A member at one of these steps has not started its etcd yet."""
+DIAGNOSE_INTERVAL_SECONDS = 60.0
+"""While the adoption is stopped, a trial TLS handshake this often may show why learners fail."""
 
 
 def plan_move(context: Context) -> Context:
-    """Mark those that are to leave, or end the move."""
-    context = _forget_the_left(context)
+    """Mark the members that must leave, or finish the move if none of them is left."""
+    context = _forget_former_external_members(context)
     record = context.model.record
-    move, outside = record.move, external_members(record)
+    move, external = record.move, external_members(record)
     if move is None or record.uninstalling:
         return context
-    here = len(record.members) - len(outside)
-    enough = len(outside) >= record.target_size
-    if move.stage is MoveStage.OUT and enough and not here and record.change is None:
-        return decide(MOVE, context, AllOutside()).wake_by(context.now + SOON).check_again()
-    if move.stage is not MoveStage.OUT and not outside:
-        return _unmarked(decide(MOVE, context, AllInside()))
+    on_mesos = len(record.members) - len(external)
+    enough_external = len(external) >= record.target_size
+    if move.stage is MoveStage.OUT and enough_external and not on_mesos and record.change is None:
+        return decide(MOVE, context, AllMembersExternal()).wake_by(context.now + SOON).check_again()
+    if move.stage is not MoveStage.OUT and not external:
+        return _clear_leaving_marks(decide(MOVE, context, AllMembersOnMesos()))
     for member in record.members:
-        context = _mark(context, member, leaves=_leaves(move.stage, member, len(outside)))
+        context = _set_leaving(
+            context, member, leaves=_must_leave(move.stage, member, len(external))
+        )
     if stopped(context.model) is not None:
-        urls = tuple(member.client_url for member in outside if member.client_url)
-        return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_EVERY)
+        urls = tuple(member.client_url for member in external if member.client_url)
+        return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_INTERVAL_SECONDS)
     return context
 
 
-def _leaves(stage: MoveStage, member: Member, outside: int) -> bool:
-    """Whether `member` is one of those that leave, when so many run outside."""
+def _must_leave(stage: MoveStage, member: Member, external_count: int) -> bool:
+    """Return whether `member` must leave at this stage of the move."""
     if stage is MoveStage.OUT:
         return member.outside is None
-    # Clients may know nobody but the last one.
-    return member.outside is not None and (stage is MoveStage.FINISHING or outside > 1)
+    # The last external member stays until the operator confirms, because clients may know only it.
+    return member.outside is not None and (stage is MoveStage.FINISHING or external_count > 1)
 
 
-def _mark(context: Context, member: Member, *, leaves: bool) -> Context:
+def _set_leaving(context: Context, member: Member, *, leaves: bool) -> Context:
+    """Mark `member` as leaving because of the move, or clear that mark.
+
+    A member that is leaving for another reason is not changed.
+    """
     if leaves and not member.leaving:
         return context.update_member(evolve(member, leaving=BY_MOVE))
     if member.leaving == BY_MOVE and not leaves:
@@ -70,19 +71,22 @@ def _mark(context: Context, member: Member, *, leaves: bool) -> Context:
     return context
 
 
-def _unmarked(context: Context) -> Context:
+def _clear_leaving_marks(context: Context) -> Context:
+    """Clear the move's leaving mark from all members."""
     for member in context.model.record.members:
-        context = _mark(context, member, leaves=False)
+        context = _set_leaving(context, member, leaves=False)
     return context
 
 
-def _forget_the_left(context: Context) -> Context:
-    """Those that left long ago need not be shown any more."""
-    record, unix = context.model.record, context.model.unix_time(context.now)
+def _forget_former_external_members(context: Context) -> Context:
+    """Drop external members that left long ago, so that the status no longer shows them."""
+    record, unix_now = context.model.record, context.model.unix_time(context.now)
     if not record.left_outside:
         return context
-    keep = context.model.settings.keep_for
-    left = tuple(one for one in record.left_outside if unix < one.since + keep)
-    if left == record.left_outside:
-        return context.wake_by(context.now + record.left_outside[0].since + keep - unix)
-    return context.update_record(left_outside=left)
+    keep_seconds = context.model.settings.keep_for
+    recent = tuple(
+        former for former in record.left_outside if unix_now < former.since + keep_seconds
+    )
+    if recent == record.left_outside:
+        return context.wake_by(context.now + record.left_outside[0].since + keep_seconds - unix_now)
+    return context.update_record(left_outside=recent)
