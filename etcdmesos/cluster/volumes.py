@@ -45,7 +45,8 @@ def leave_volumes(
 
     The data is kept for `keep` seconds.  `disposable` means that no cluster can need it.
     """
-    record, unix_now = context.model.record, context.model.unix_time(context.now)
+    record = context.model.record
+    unix_now = context.model.unix_time(context.now)
     already_recorded = {volume.member for volume in record.volumes_left}
     unneeded = [
         evolve(
@@ -94,7 +95,8 @@ def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     Such members are only marked as unexpected, and the record is left unchanged.
     """
     model = context.model
-    unix_now, record = model.unix_time(context.now), model.record
+    unix_now = model.unix_time(context.now)
+    record = model.record
     updated = with_found(record, offers, unix_now, model.settings.keep_for)
     if updated is record:
         return context
@@ -118,7 +120,8 @@ def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: f
     discovered: dict[str, LeftVolume] = {}
     for offer in offers:
         for resource in offer.resources:
-            claim, is_volume = claim_of(resource), bool(volume_id(resource))
+            claim = claim_of(resource)
+            is_volume = bool(volume_id(resource))
             if claim is None or claim.member in known or claim != record.claim_of(claim.member):
                 continue
             if is_volume and may_have_data and record.leftover(claim.member) is None:
@@ -214,11 +217,9 @@ def _destroy_offered(context: Context, offer: Offer) -> Context:
 
 def _forget_gone_volumes(context: Context) -> Context:
     """Drop the volumes that no longer exist from the record, and set a timer for the others."""
-    model, record, unix_now = (
-        context.model,
-        context.model.record,
-        context.model.unix_time(context.now),
-    )
+    model = context.model
+    record = context.model.record
+    unix_now = context.model.unix_time(context.now)
     remaining = tuple(
         volume for volume in record.volumes_left if not _is_gone(model, volume, unix_now)
     )

@@ -27,7 +27,8 @@ def check_backups(step: Step[Model, Record]) -> None:
 
 def _check_deletion(model: Model, name: str) -> None:
     """Raise InvariantBroken if the backup `name` must not be deleted now."""
-    catalogue, record = model.backups.catalogue, model.record
+    catalogue = model.backups.catalogue
+    record = model.record
     if origin_in(name) != origin_of(record.framework_id):
         raise InvariantBroken("another framework's backup would be deleted")
     listed = () if catalogue is None else catalogue.backups

@@ -128,7 +128,8 @@ def _check_seed_command(model: Model, reseed: Reseed, command: Order) -> None:
 
 def _check_rollback(before: Model, after: Model) -> None:
     """Raise InvariantBroken if this step begins to roll a cluster back without an undo backup."""
-    reseed, previous = after.record.reseed, before.record.reseed
+    reseed = after.record.reseed
+    previous = before.record.reseed
     if reseed is None or not reseed.is_rollback or not before.store.loaded:
         return
     if previous is not None and previous.is_rollback:
@@ -147,7 +148,8 @@ def _check_seed(before: Model, after: Model) -> None:
     A proven reseed requires that the voters which may still serve are no quorum.  An unproven one
     may ignore such voters only if that was allowed, and they are unreachable.
     """
-    reseed, previous = after.record.reseed, before.record.reseed
+    reseed = after.record.reseed
+    previous = before.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.SEEDING:
         return
     if previous is not None and previous.generation == reseed.generation:
@@ -226,7 +228,8 @@ def _voter_configurations(record: Record) -> list[set[str]]:
 
 def _cannot_serve(model: Model, name: str) -> bool:
     """Return whether the member is known dead, or confirmed its stop in this reseed attempt."""
-    member, reseed = model.record.member(name), model.record.reseed
+    member = model.record.member(name)
+    reseed = model.record.reseed
     if member is None or reseed is None or not member.tasks:
         return False
     if all(

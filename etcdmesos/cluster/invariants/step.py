@@ -107,7 +107,8 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     A voter that serves may be killed only for its restart, one at a time, and while all others
     serve.
     """
-    model, record = step.model, step.model.record
+    model = step.model
+    record = step.model.record
     killed_ids = {command.task_id for command in step.commands if isinstance(command, Kill)}
     killed_ids |= {
         command.executor_id for command in step.commands if isinstance(command, Shutdown)
@@ -241,7 +242,8 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
         if step.save is not None and step.save.owner(task.id) is None:
             raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
         _check_task_data(before, step.model, task)
-    record, settings = step.model.record, step.model.settings
+    record = step.model.record
+    settings = step.model.settings
     # One extra member is allowed during a replacement.  While an external member joins, the member
     # that it replaces is not marked as leaving yet.
     external_is_joining = any(
@@ -289,8 +291,9 @@ def _check_counters(before: Record, after: Record) -> None:
     if before.epoch != after.epoch:
         return
     known_names = {member.name for member in (*before.members, *before.lost_members)}
-    for member in (each for each in after.members if each.outside is None):
-        if member.name not in known_names and member.number < before.next_member:
+    for member in after.members:
+        is_new_on_mesos = member.outside is None and member.name not in known_names
+        if is_new_on_mesos and member.number < before.next_member:
             raise InvariantBroken(f"{member.name} was used before")
     if (
         after.generation < before.generation

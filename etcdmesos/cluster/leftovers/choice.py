@@ -50,7 +50,8 @@ def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ..
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     """Return whether `member` may have writes that the copy chosen as the seed lacks."""
-    candidate, chosen = candidate_of(model, member), reseed.chosen
+    candidate = candidate_of(model, member)
+    chosen = reseed.chosen
     assert chosen is not None
     if candidate is None or copies.of_member(model, member).revision > chosen.revision:
         return True
@@ -63,7 +64,8 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
 
 def after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
     """Return the new leftovers for when the member that restored `point` is the cluster."""
-    record, backup = model.record, parts_of(point.name)
+    record = model.record
+    backup = parts_of(point.name)
     is_of_this_cluster = (backup.origin, backup.generation) == (
         origin_of(record.framework_id),
         record.generation,
@@ -97,7 +99,8 @@ def _new_leftovers(
     `base` is the revision of their cluster from which the new cluster starts, or 0 if it starts
     from other data.
     """
-    record, unix_now = model.record, model.unix_time(now)
+    record = model.record
+    unix_now = model.unix_time(now)
     return (
         Leftover(
             member=evolve(member, tasks=member.tasks[-1:]),

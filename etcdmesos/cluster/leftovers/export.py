@@ -26,8 +26,10 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
 
     The command is repeated until the executor reports the result.
     """
-    model, view = context.model, view_of(context.model, leftover)
-    snapshot, settings = snapshot_of(model, leftover), model.settings
+    model = context.model
+    view = view_of(context.model, leftover)
+    snapshot = snapshot_of(model, leftover)
+    settings = model.settings
     if snapshot is None or not leftover.member.volume or settings.backups is not None:
         return context
     if (

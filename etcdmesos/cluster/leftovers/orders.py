@@ -29,7 +29,8 @@ MEASURE_RETRY_SECONDS = 600.0
 
 def take_leftover_report(context: Context) -> Context:
     """Store a report from a leftover's executor in the leftover's view."""
-    event, record = event_of(context, ExecutorSaid), context.model.record
+    event = event_of(context, ExecutorSaid)
+    record = context.model.record
     leftover = next(
         (kept for kept in record.leftovers if kept.task.executor_id == event.executor_id), None
     )
@@ -53,8 +54,10 @@ def take_leftover_report(context: Context) -> Context:
 
 def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     """Have the leftover's etcd stopped, then have its data measured, and save the result."""
-    model, record = context.model, context.model.record
-    report, snapshot = hold_report(model, leftover), snapshot_of(model, leftover)
+    model = context.model
+    record = context.model.record
+    report = hold_report(model, leftover)
+    snapshot = snapshot_of(model, leftover)
     if report is None:
         return _stop_etcd(context, leftover)
     if snapshot is not None and not leftover.cluster_id:
@@ -70,10 +73,8 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
         return with_leftovers(context, measured)
     resend_after = model.settings.order_again
     if failure := command_failure(report, orders.MeasureCopy):
-        context, resend_after = (
-            with_leftovers(context, evolve(leftover, failure=failure)),
-            MEASURE_RETRY_SECONDS,
-        )
+        context = with_leftovers(context, evolve(leftover, failure=failure))
+        resend_after = MEASURE_RETRY_SECONDS
     measure = orders.MeasureCopy(
         task_id=leftover.task.id, epoch=record.epoch, generation=record.generation
     )

@@ -15,7 +15,8 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
     In both cases its task becomes a stray, which is killed, and its volume is destroyed.  An
     evicted leftover stays in the record, but only its backup is left.
     """
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
         context = context if leftover.released else leave_volumes(context, [leftover.member])

@@ -39,20 +39,25 @@ from etcdmesos.statemachine.context import event_of
 
 MAX_LAUNCHES = 3
 """At most this many tasks in a row may exit before they have measured the data."""
-MAX_CPUS, FIRST_TASK_MAX_MEMORY_MIB = 0.25, 512.0
+MAX_CPUS = 0.25
+"""A leftover's task gets at most this many CPUs."""
+FIRST_TASK_MAX_MEMORY_MIB = 512.0
 """The first task gets at most this much memory.  Later ones get the memory of a member."""
-SEARCH_PERIOD_SECONDS, SEARCH_WINDOW_SECONDS = 120.0, 10.0
+SEARCH_PERIOD_SECONDS = 120.0
+SEARCH_WINDOW_SECONDS = 10.0
 """While a machine stays away, offers are requested only for this long in each period.  They cannot
 stop altogether, because an offer is the only sign from Mesos that the machine has returned."""
 
 
 def take_leftover_status(context: Context) -> Context:
     """Apply a task update to its leftover: save the sandbox's path, or that the task exited."""
-    status, model = event_of(context, TaskUpdated).status, context.model
+    status = event_of(context, TaskUpdated).status
+    model = context.model
     leftover = model.record.leftover_of(status.task_id)
     if leftover is None:
         return context
-    status_data, member = said_with(status.data), leftover.member
+    status_data = said_with(status.data)
+    member = leftover.member
     if status.state in ALIVE:
         if not is_running(model, leftover):
             return context  # a late update of a task that has exited
@@ -111,10 +116,8 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     """
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
-    unix_now, changed_at = (
-        model.unix_time(now),
-        max(model.mesos.since, view_of(model, leftover).ended_at),
-    )
+    unix_now = model.unix_time(now)
+    changed_at = max(model.mesos.since, view_of(model, leftover).ended_at)
     if leftover.member.data_gone:
         changed_at = max(changed_at, look_of(model, leftover.member).due_at)
     changed_recently = (
@@ -132,9 +135,8 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     model = context.model
     if not needs_task(model, leftover, context.now):
         return context
-    if not (
-        leftover.cluster_id or reads_copies(model.record) or assess(model, context.now).serving
-    ):
+    is_unknown_data = not leftover.cluster_id and not reads_copies(model.record)
+    if is_unknown_data and not assess(model, context.now).serving:
         return context  # the members may need this capacity to restart
     free_offers = [
         held.offer
@@ -174,7 +176,8 @@ def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer])
 
     A wrong True is harmless: the new executor notices the old task, and leaves the data alone.
     """
-    task, status = leftover.task, model.tasks.get(leftover.task.id)
+    task = leftover.task
+    status = model.tasks.get(leftover.task.id)
     if task.ended or all(offer.agent_id != task.agent_id for offer in offers):
         return True
     if status is not None and (status.over or status.state is TaskState.UNKNOWN):
@@ -189,7 +192,8 @@ def _reconcile_task(context: Context, leftover: Leftover) -> Context:
 
     The master does not report by itself that an unreachable task has exited.
     """
-    task, ask_at = leftover.task, view_of(context.model, leftover).ask_at
+    task = leftover.task
+    ask_at = view_of(context.model, leftover).ask_at
     if task.ended or not _should_search_for(context.model, leftover, context.now):
         return context
     if context.now < ask_at:
@@ -205,7 +209,8 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
 
     The task gets few resources, the etcd that wrote the data, and the user who can read it.
     """
-    settings, member = model.settings, leftover.member
+    settings = model.settings
+    member = leftover.member
     return evolve(
         settings,
         cpus=min(settings.cpus, MAX_CPUS),

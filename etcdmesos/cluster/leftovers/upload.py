@@ -18,8 +18,10 @@ REUPLOAD_DELAY_SECONDS = 60.0
 
 def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     """Queue the leftover's snapshot for upload, once no other backup is in progress."""
-    model, backups = context.model, context.model.backups
-    snapshot, report = snapshot_of(model, leftover), hold_report(model, leftover)
+    model = context.model
+    backups = context.model.backups
+    snapshot = snapshot_of(model, leftover)
+    report = hold_report(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
         return context
     if backup_of(model, leftover) or not leftover.cluster_id:
@@ -57,10 +59,8 @@ def note_failed_upload(context: Context, task_id: str, reason: str) -> Context:
 
     The failure does not affect the cluster's own backups.
     """
-    leftover, backup_settings = (
-        context.model.record.leftover_of(task_id),
-        context.model.settings.backups,
-    )
+    leftover = context.model.record.leftover_of(task_id)
+    backup_settings = context.model.settings.backups
     if leftover is None or backup_settings is None:
         return context
     failures = view_of(context.model, leftover).failed_uploads + 1

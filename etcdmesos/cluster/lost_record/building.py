@@ -52,7 +52,8 @@ failed attempt."""
 
 def empty_record(model: Model, remains: Remains) -> Record:
     """Return a record without members, whose counters are above all that may have been used."""
-    settings, labels = model.settings, [labels for _, labels in remains.tasks]
+    settings = model.settings
+    labels = [labels for _, labels in remains.tasks]
     seen_generations = [
         *(label.generation for label in labels),
         *(number for _, number in generations(model)),
@@ -155,7 +156,8 @@ def _leftovers_to_keep(
     model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
     """Yield the copies of former members that may have writes which the cluster lacks."""
-    read_copies, idle_volumes = copy_reports(model), {volume.name for volume in remains.volumes}
+    read_copies = copy_reports(model)
+    idle_volumes = {volume.name for volume in remains.volumes}
     for copy in unlisted:
         if copy.name not in read_copies and copy.name not in idle_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
@@ -168,10 +170,8 @@ def _leftovers_to_keep(
 
 def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
     """Return why the scheduler's flags do not allow the members of `record`, or None."""
-    size, on_mesos = (
-        len(record.members),
-        [member for member in record.members if member.outside is None],
-    )
+    size = len(record.members)
+    on_mesos = [member for member in record.members if member.outside is None]
     if size > settings.cluster_size:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)

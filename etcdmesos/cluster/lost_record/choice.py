@@ -31,11 +31,9 @@ def copy_reports(model: Model) -> dict[str, CopyReport]:
 
 def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     """Return the member list of the newest copy, or why it cannot be used yet."""
-    settings, newest, missing = (
-        model.settings,
-        newest_copy(copy_reports(model)),
-        missing_copies(model),
-    )
+    settings = model.settings
+    newest = newest_copy(copy_reports(model))
+    missing = missing_copies(model)
     if newest is None:
         copies = model.record.leftovers
         if all(copy.member.data_gone or copy.failure for copy in copies):

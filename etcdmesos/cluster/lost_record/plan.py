@@ -36,6 +36,7 @@ from etcdmesos.cluster.state.model import (
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.statemachine.context import SOON
 from etcdmesos.statemachine.step import RecordLoaded
@@ -101,7 +102,8 @@ def _set_record_aside(context: Context) -> Context:
 
 def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     """Ask the running members in turn for a list that a quorum confirms."""
-    model, view = context.model, context.model.membership
+    model = context.model
+    view = context.model.membership
     if not remains.running or model.under_way(ListMembers):
         return context
     due_at = view.ask_at if view.listing is None else max(view.ask_at, view.look_at)
@@ -120,10 +122,8 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
     A quorum's member list is used if it includes a running task of the newest generation.
     Otherwise the list comes from the copies of the data, once they are being read.
     """
-    listing, running_task_ids = (
-        model.membership.listing,
-        tuple(task.id for task, _ in remains.running),
-    )
+    listing = model.membership.listing
+    running_task_ids = tuple(task.id for task, _ in remains.running)
     if not running_task_ids:
         wait = Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name))
     elif listing is None:
@@ -132,11 +132,7 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
                 Code.WAITING_FOR_MEMBER_LIST, tasks=running_task_ids, said=model.membership.failure
             )
         )
-    elif any(
-        listing.at(labels.peer_url)
-        for task, labels in remains.running
-        if task.id in remains.newest_task_ids
-    ):
+    elif _lists_newest_task(listing, remains):
         return build_record(model, remains, listing, now)
     else:
         wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest_task_ids))))
@@ -145,6 +141,15 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
         list_or_wait
         if isinstance(list_or_wait, Wait)
         else build_record(model, remains, list_or_wait, now)
+    )
+
+
+def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
+    """Return whether `listing` has the peer URL of a running task of the newest generation."""
+    return any(
+        listing.at(labels.peer_url)
+        for task, labels in remains.running
+        if task.id in remains.newest_task_ids
     )
 
 

@@ -61,7 +61,8 @@ def read_copies(context: Context) -> Context:
 
 def reset_timeout_on_progress(context: Context) -> Context:
     """Restart the timeout for the missing copies whenever another copy has been read."""
-    rebuild, read_names = context.model.operator_task, frozenset(copy_reports(context.model))
+    rebuild = context.model.operator_task
+    read_names = frozenset(copy_reports(context.model))
     if read_names == rebuild.read:
         return context
     return context.update(operator_task=evolve(rebuild, read=read_names, read_at=context.now))
@@ -77,7 +78,8 @@ def _allow_more_launches(context: Context, copy: Leftover) -> Context:
 
 def _ask_for_description(context: Context, copy: Leftover) -> Context:
     """Ask the executor of `copy` to describe its data, until it has reported a member list."""
-    model, task_id = context.model, copy.task.id
+    model = context.model
+    task_id = copy.task.id
     report = model.copies.get(task_id)
     if report is not None and report.members:
         return context

@@ -59,7 +59,8 @@ class Remains:
 
 def find_remains(model: Model) -> Remains | Reason:
     """Return the cluster to rebuild the record from, or why there is none yet."""
-    state, cluster_name = model.mesos.state, model.settings.cluster_name
+    state = model.mesos.state
+    cluster_name = model.settings.cluster_name
     if model.mesos.removed:
         return Reason(
             Code.FRAMEWORK_REMOVED, cluster=cluster_name, framework=model.record.framework_id

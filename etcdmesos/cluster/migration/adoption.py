@@ -58,7 +58,8 @@ def adopts(model: Model) -> bool:
 
 def adopt_if_new(context: Context) -> Context:
     """Inspect the cluster that -adopt names, and adopt it once there is no blocker."""
-    model, view = context.model, context.model.adoption
+    model = context.model
+    view = context.model.adoption
     if not adopts(model) or not gate.allows(model, UseOriginFlag(), context.now):
         return context
     just_inspected = view.found is not None and view.found_at == context.now
@@ -76,7 +77,8 @@ def adopt_if_new(context: Context) -> Context:
 
 def take_found(context: Context) -> Context:
     """Store the result of inspecting the external cluster."""
-    cluster, now = event_of(context, OutsidersFound).cluster, context.now
+    cluster = event_of(context, OutsidersFound).cluster
+    now = context.now
     view = context.model.adoption
     return context.update(adoption=evolve(view, found=cluster, found_at=now, failure=""))
 
@@ -91,7 +93,8 @@ def objections(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reas
     """Yield each reason why the external `cluster` cannot be adopted."""
     if cluster.refusal:
         yield Reason(Code.ETCD_ACCESS_DENIED, said=cluster.refusal)
-    size, settings = len(cluster.members), model.settings
+    size = len(cluster.members)
+    settings = model.settings
     if size > LARGEST or (settings.cluster_size_given and size > settings.cluster_size):
         yield Reason(Code.OUTSIDERS_TOO_MANY, count=size, size=min(settings.cluster_size, LARGEST))
     blockers_by_member = [
@@ -111,12 +114,10 @@ def objections(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reas
     if ACCEPT_PEERS not in settings.adopt_accept:
         yield from refusals(cluster)
     model_after_adoption = taken_in(model, cluster, now)
-    if (
-        blocker := launch_blocker(model_after_adoption)
-        or mixing_blocker(
-            model_after_adoption, running_versions(model_after_adoption), auth=cluster.auth
-        )
-    ) is not None:
+    blocker = launch_blocker(model_after_adoption) or mixing_blocker(
+        model_after_adoption, running_versions(model_after_adoption), auth=cluster.auth
+    )
+    if blocker is not None:
         yield blocker
 
 

@@ -66,11 +66,9 @@ def save_adopted_cluster(context: Context) -> Context:
 
 def taken_in(model: Model, cluster: FoundCluster, now: float) -> Model:
     """Return `model` as it is once the external `cluster` has been adopted."""
-    record, generation, members = (
-        model.record,
-        model.record.next_generation,
-        by_unique_name(cluster.members),
-    )
+    record = model.record
+    generation = model.record.next_generation
+    members = by_unique_name(cluster.members)
     name_matches = [re.fullmatch(r"etcd-(\d{1,9})", name) for name in members]
     record = evolve(
         record,

@@ -42,7 +42,8 @@ def forget_failures(context: Context) -> Context:
 
 def stopped(model: Model) -> Reason | None:
     """Return why the adoption adds no more learners, or None if it may add them."""
-    failures, record = model.adoption.failed_learners, model.record
+    failures = model.adoption.failed_learners
+    record = model.record
     if (
         failures < MAX_FAILED_LEARNERS
         or not _is_replacing_external_member(record)

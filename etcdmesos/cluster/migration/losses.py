@@ -13,14 +13,17 @@ from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api
 
-ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS = "quota", "v2", "peers"
+ACCEPT_QUOTA = "quota"
+ACCEPT_V2 = "v2"
+ACCEPT_PEERS = "peers"
 ACCEPTABLE = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
 """These are the values of -adopt-accept."""
 
 
 def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]:
     """Yield a blocker for each loss that the operator has not accepted."""
-    accepted, quota = set(settings.adopt_accept), mebibytes(settings.quota_bytes)
+    accepted = set(settings.adopt_accept)
+    quota = mebibytes(settings.quota_bytes)
     larger_quota = _larger_quota_text(cluster, settings)
     if (
         larger_quota

@@ -32,7 +32,8 @@ def plan_move(context: Context) -> Context:
     """Mark the members that must leave, or finish the move if none of them is left."""
     context = _forget_former_external_members(context)
     record = context.model.record
-    move, external = record.move, external_members(record)
+    move = record.move
+    external = external_members(record)
     if move is None or record.uninstalling:
         return context
     on_mesos = len(record.members) - len(external)
@@ -80,7 +81,8 @@ def _clear_leaving_marks(context: Context) -> Context:
 
 def _forget_former_external_members(context: Context) -> Context:
     """Drop external members that left long ago, so that the status no longer shows them."""
-    record, unix_now = context.model.record, context.model.unix_time(context.now)
+    record = context.model.record
+    unix_now = context.model.unix_time(context.now)
     if not record.left_outside:
         return context
     keep_seconds = context.model.settings.keep_for
