@@ -26,13 +26,13 @@ from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
 
 @frozen(kw_only=True)
 class Remains:
-    """These are the framework, tasks and volumes of a cluster that the master still knows."""
+    """The master still knows this framework of the cluster, with its tasks and volumes."""
 
     framework: ListedFramework
     tasks: tuple[tuple[ListedTask, Labels], ...] = ()
-    """These tasks are of any generation, because a seed has the labels of the former cluster."""
+    """Tasks of every generation are included, because a seed has the former cluster's labels."""
     volumes: tuple[Member, ...] = ()
-    """These members have a volume that no task uses."""
+    """Each volume that no task uses is represented by a member of which nothing else is known."""
 
     @property
     def servers(self) -> list[tuple[ListedTask, Labels]]:
