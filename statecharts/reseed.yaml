@@ -37,38 +37,38 @@ events:
   seed_verified: The seed member is the only member and the leader of a new cluster, and commits writes.
   quorum_returned: The old cluster has regained quorum.
   majority_intact: A majority of the voters is held with its data, and has not been restarted since quorum was lost.
-  given_up: No member can become the seed member.
+  abandoned: No member can become the seed member.
   release_unconfirmed: Some executors have not confirmed in time that etcd may run again.
   released: All members have been released.
-  nobody_left: All members have stopped during the reseed.
+  all_members_exited: All members have stopped during the reseed.
   cluster_restored: All members have stopped, and the cluster is restored from a backup instead.
 
 transitions:
   - {trigger: begun, source: [none, releasing], dest: holding, conditions: is_rollback, before: record_attempt, why: "the cluster was just backed up, and the last writes are saved after the members have stopped"}
   - {trigger: begun, source: [none, releasing], dest: measuring, before: record_attempt, why: "survivors are asked for new snapshots, even if some have not confirmed their release"}
-  - {trigger: ordered, source: [measuring, holding, copying, extending], before: record_order, why: the operator accepts the risk from unreachable members}
+  - {trigger: ordered, source: [measuring, holding, copying, extending], before: record_operator_request, why: the operator accepts the risk from unreachable members}
 
   - {trigger: measured, source: measuring, dest: holding, why: "etcd is stopped only now, because it must be running to provide a snapshot"}
-  - {trigger: hold_unconfirmed, source: holding, before: end_the_unconfirmed, why: a member that might still vote is killed and cannot be a candidate}
-  - {trigger: candidate_failed, source: [holding, copying, extending], dest: holding, before: rule_out, why: the scheduler tries the next best candidate}
+  - {trigger: hold_unconfirmed, source: holding, before: rule_out_unconfirmed, why: a member that might still vote is killed and cannot be a candidate}
+  - {trigger: candidate_failed, source: [holding, copying, extending], dest: holding, before: rule_out_candidate, why: the scheduler tries the next best candidate}
   - {trigger: backup_preferred, source: holding, before: choose_backup, why: the scheduler uses the newest copy of the data}
-  - {trigger: copy_needed, source: holding, dest: copying, before: choose_candidate, why: the original data is not modified}
-  - {trigger: copied, source: copying, dest: holding, before: choose_again, why: another candidate may now be better}
+  - {trigger: copy_needed, source: holding, dest: copying, before: choose_member_to_copy, why: the original data is not modified}
+  - {trigger: copied, source: copying, dest: holding, before: clear_choice, why: another candidate may now be better}
   - {trigger: undo_saved, source: [holding, copying], dest: holding, before: record_undo, why: a member may now fetch the backup to restore}
   - {trigger: backup_dropped, source: copying, dest: holding, before: drop_backup, why: all copies are compared again}
-  - {trigger: extension_needed, source: holding, dest: extending, before: choose_to_extend, why: the candidate's original snapshot and data are not modified}
-  - {trigger: extended, source: extending, dest: holding, before: choose_again, why: the safety gate compares the new snapshot with all other copies}
+  - {trigger: extension_needed, source: holding, dest: extending, before: choose_member_to_extend, why: the candidate's original snapshot and data are not modified}
+  - {trigger: extended, source: extending, dest: holding, before: clear_choice, why: the safety gate compares the new snapshot with all other copies}
   - {trigger: seed_chosen, source: holding, dest: seeding, before: choose_seed, why: the old cluster can no longer serve alongside the new one}
 
-  - {trigger: seed_verified, source: seeding, dest: none, before: take_over, why: the new cluster replaces the old one}
-  - {trigger: seed_failed, source: seeding, dest: holding, before: put_seed_back, why: the scheduler tries the next candidate in a new generation}
+  - {trigger: seed_verified, source: seeding, dest: none, before: make_seed_the_cluster, why: the new cluster replaces the old one}
+  - {trigger: seed_failed, source: seeding, dest: holding, before: discard_failed_seed, why: the scheduler tries the next candidate in a new generation}
 
-  - {trigger: quorum_returned, source: [measuring, holding, copying, extending], dest: releasing, before: [release, quorum_is_back], why: the cluster has recovered without a reseed}
-  - {trigger: majority_intact, source: holding, dest: releasing, before: [note_restart, release], why: "a restart cures an etcd that hangs, and loses no writes"}
-  - {trigger: given_up, source: [measuring, holding, copying, extending], dest: releasing, before: [release, count_failure], why: members may form a quorum again}
-  - {trigger: release_unconfirmed, source: releasing, before: leave_alone, why: a member that never responds is replaced as usual}
-  - {trigger: released, source: releasing, dest: none, before: start_anew, why: the cluster is back in its state from before the reseed}
-  - {trigger: nobody_left, source: [measuring, holding, copying, extending, releasing], dest: none, why: "members are restarted with their data, or a backup is restored"}
+  - {trigger: quorum_returned, source: [measuring, holding, copying, extending], dest: releasing, before: [release_members, clear_quorum_loss], why: the cluster has recovered without a reseed}
+  - {trigger: majority_intact, source: holding, dest: releasing, before: [remember_restarts, release_members], why: "a restart cures an etcd that hangs, and loses no writes"}
+  - {trigger: abandoned, source: [measuring, holding, copying, extending], dest: releasing, before: [release_members, count_failure], why: members may form a quorum again}
+  - {trigger: release_unconfirmed, source: releasing, before: stop_awaiting_release, why: a member that never responds is replaced as usual}
+  - {trigger: released, source: releasing, dest: none, before: reset_failure_timers, why: the cluster is back in its state from before the reseed}
+  - {trigger: all_members_exited, source: [measuring, holding, copying, extending, releasing], dest: none, why: "members are restarted with their data, or a backup is restored"}
   - {trigger: cluster_restored, source: [measuring, holding, copying, extending, seeding, releasing], dest: none, why: there is no survivor}
 
 impossible:
@@ -82,7 +82,7 @@ impossible:
   - {trigger: undo_saved, source: [none, measuring, extending, seeding, releasing], why: the undo is completed before a seed member is chosen}
   - {trigger: extended, source: [none, measuring, holding, copying, seeding, releasing], why: no extension was requested}
   - {trigger: [seed_verified, seed_failed], source: [none, measuring, holding, copying, extending, releasing], why: there is no seed member}
-  - {trigger: [quorum_returned, given_up], source: [none, seeding, releasing], why: the old quorum cannot return after a seed member has started}
+  - {trigger: [quorum_returned, abandoned], source: [none, seeding, releasing], why: the old quorum cannot return after a seed member has started}
   - {trigger: [release_unconfirmed, released], source: [none, measuring, holding, copying, extending, seeding], why: no member is being released}
-  - {trigger: nobody_left, source: seeding, why: the seed member is first restarted with its data or abandoned}
-  - {trigger: [nobody_left, cluster_restored], source: none, why: no reseed is in progress}
+  - {trigger: all_members_exited, source: seeding, why: the seed member is first restarted with its data or abandoned}
+  - {trigger: [all_members_exited, cluster_restored], source: none, why: no reseed is in progress}

@@ -27,8 +27,8 @@ events:
   check_failed: The backup could not be checked.
   data_returned: A lost member's agent has returned with the member's data, or the backup target shows that -restore-from was used before.
   cancelled: The operator has cancelled the restore.
-  look_needed: The restore needs the room of volumes on which the last look found no data.
-  place_found: An agent has offered enough resources for the member.
+  data_search_needed: The restore needs the room of volumes on which the last search found no data.
+  placement_found: An agent has offered enough resources for the member.
   fetched: The member has fetched and verified the backup.
   member_failed: The member stopped, failed, or timed out.
   member_gone: The member has stopped, or Mesos has declared it lost.
@@ -38,28 +38,28 @@ transitions:
   - {trigger: begun, source: [none, failed], dest: choosing, before: record_restore, why: the lost members are tracked separately until the restore finishes}
 
   - {trigger: backup_chosen, source: choosing, dest: launching, before: choose_backup, why: this backup will be restored}
-  - {trigger: backup_refused, source: choosing, conditions: older_allowed, before: refuse_backup, why: the scheduler tries the previous backup}
-  - {trigger: backup_refused, source: choosing, dest: failed, before: [refuse_backup, give_up], why: "an older backup loses more data, so the operator must decide"}
-  - {trigger: backup_missing, source: choosing, dest: failed, before: give_up, why: there is nothing to restore}
-  - {trigger: check_failed, source: choosing, conditions: attempts_left, before: [count_attempt, choose_anew], why: the backup target may respond later}
-  - {trigger: check_failed, source: choosing, dest: failed, before: [count_attempt, give_up], why: the retry limit was reached}
+  - {trigger: backup_refused, source: choosing, conditions: older_backup_allowed, before: refuse_backup, why: the scheduler tries the previous backup}
+  - {trigger: backup_refused, source: choosing, dest: failed, before: [refuse_backup, abandon_restore], why: "an older backup loses more data, so the operator must decide"}
+  - {trigger: backup_missing, source: choosing, dest: failed, before: abandon_restore, why: there is nothing to restore}
+  - {trigger: check_failed, source: choosing, conditions: has_attempts_left, before: [count_failed_attempt, schedule_retry], why: the backup target may respond later}
+  - {trigger: check_failed, source: choosing, dest: failed, before: [count_failed_attempt, abandon_restore], why: the retry limit was reached}
 
-  - {trigger: data_returned, source: [choosing, launching], dest: none, before: go_back, why: that data is newer than the backup}
-  - {trigger: cancelled, source: [choosing, launching], dest: none, before: go_back, why: no new member exists yet}
-  - {trigger: look_needed, source: launching, dest: none, before: [defer, go_back], why: a disk may have been mounted since the last look}
-  - {trigger: place_found, source: launching, dest: fetching, before: launch_member, why: the member starts without data}
+  - {trigger: data_returned, source: [choosing, launching], dest: none, before: revert_restore, why: that data is newer than the backup}
+  - {trigger: cancelled, source: [choosing, launching], dest: none, before: revert_restore, why: no new member exists yet}
+  - {trigger: data_search_needed, source: launching, dest: none, before: [defer_restore, revert_restore], why: a disk may have been mounted since the last search}
+  - {trigger: placement_found, source: launching, dest: fetching, before: launch_member, why: the member starts without data}
   - {trigger: fetched, source: fetching, dest: seeding, why: the backup is in the member's sandbox}
-  - {trigger: seed_verified, source: seeding, dest: none, before: take_over, why: "the new cluster is serving, and the other members will join as learners"}
+  - {trigger: seed_verified, source: seeding, dest: none, before: make_seed_the_cluster, why: "the new cluster is serving, and the other members will join as learners"}
 
-  - {trigger: member_failed, source: [fetching, seeding], dest: ending, before: end_member, why: the member has no data other than the backup}
-  - {trigger: member_gone, source: ending, dest: choosing, conditions: attempts_left, before: [forget_member, count_attempt, choose_anew], why: the restore may succeed on another agent}
-  - {trigger: member_gone, source: ending, dest: failed, before: [forget_member, count_attempt, give_up], why: the retry limit was reached}
+  - {trigger: member_failed, source: [fetching, seeding], dest: ending, before: begin_member_removal, why: the member has no data other than the backup}
+  - {trigger: member_gone, source: ending, dest: choosing, conditions: has_attempts_left, before: [forget_member, count_failed_attempt, schedule_retry], why: the restore may succeed on another agent}
+  - {trigger: member_gone, source: ending, dest: failed, before: [forget_member, count_failed_attempt, abandon_restore], why: the retry limit was reached}
 
 impossible:
   - {trigger: begun, source: [choosing, launching, fetching, seeding, ending], why: a restore is already in progress}
   - {trigger: [backup_chosen, backup_refused, backup_missing, check_failed], source: [none, launching, fetching, seeding, ending, failed], why: no backup is being checked}
   - {trigger: [data_returned, cancelled], source: [none, fetching, seeding, ending, failed], why: "a new member was already launched, or no restore is in progress"}
-  - {trigger: [place_found, look_needed], source: [none, choosing, fetching, seeding, ending, failed], why: the scheduler is not waiting for an offer}
+  - {trigger: [placement_found, data_search_needed], source: [none, choosing, fetching, seeding, ending, failed], why: the scheduler is not waiting for an offer}
   - {trigger: fetched, source: [none, choosing, launching, seeding, ending, failed], why: no member is fetching a backup}
   - {trigger: seed_verified, source: [none, choosing, launching, fetching, ending, failed], why: there is no seed member}
   - {trigger: member_failed, source: [none, choosing, launching, ending, failed], why: no member is fetching or restoring a backup}

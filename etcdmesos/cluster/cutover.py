@@ -1,7 +1,7 @@
-"""What reseeds and restores have in common: the seed becomes the cluster, in a single write.
+"""The last step of a reseed or restore: the seed becomes the cluster, in one write of the record.
 
-From then on clients are sent to it, and missing members are added as usual.  The callers add what
-is remembered about it, and handle the tasks of the former cluster.
+From then on clients are sent to the seed, and missing members are added as usual.  The callers add
+the history entry, and handle the tasks of the former cluster.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.record import Member
 
 
 def left_behind(members: Iterable[Member]) -> tuple[str, ...]:
-    """Where the data of `members` is until Mesos deletes it, one text for each that has any."""
+    """Describe where each member's data is until Mesos deletes it.  Skip members without data."""
     return tuple(
         f"{m.name} on {m.hostname} in {m.sandbox or 'an unknown sandbox'}"
         for m in members
@@ -29,10 +29,12 @@ def left_behind(members: Iterable[Member]) -> tuple[str, ...]:
     )
 
 
-def succeed(context: Context, seed: Member, generation: int, **recorded: Any) -> Context:
-    """Make `seed`, the only member of a new cluster of that generation, the cluster.
+def replace_cluster(
+    context: Context, seed: Member, generation: int, **record_changes: Any
+) -> Context:
+    """Replace the cluster with the new one of `generation`, whose only member is `seed`.
 
-    `recorded` are other fields of the record to change in the same save.
+    `record_changes` are other fields of the record to change in the same write.
     """
     model = context.model
     view, report = model.view(seed.name), last_report(model, seed)
@@ -56,7 +58,7 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         reseed=None,
         reseed_failures=0,
         reseed_setback="",
-        **recorded,
+        **record_changes,
     ).update(
         views={seed.name: view},
         terms=Terms(),
@@ -74,12 +76,3 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         comparison=ComparisonView(),
         backups=evolve(model.backups, due_at=context.now),
     )
-
-
-# etcd's revisions, across reseeds and restores.
-#
-# What must hold: clients see no revision twice, with different data.  So the highest revision ever
-# seen is on record and never goes back, and when a snapshot is restored, its revisions are raised
-# above that. Some tools can't raise them (etcdctl before 3.4.27).  Then the revisions of the
-# present cluster may be lower than the highest ever seen, which is why the two are kept apart.
-# Pure; asks for nothing.

@@ -1,7 +1,7 @@
-"""Decisions that go through charts of their own: a member's, a reseed's, a restore's.
+"""Runs the charts that the planners use, such as those of a member, a reseed and a restore.
 
-A plan looks at the whole model and makes a decision, which is an event of the chart.  The chart
-says in which stages that is allowed, which stage follows, and which actions record it.
+A planner examines the whole model and makes a decision, which is an event of its chart.  The chart
+says in which stages that event is allowed, which stage follows, and which actions record it.
 """
 
 from __future__ import annotations
@@ -18,63 +18,59 @@ from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.triggers import event_name
 
-D = TypeVar("D")
+ContextT = TypeVar("D")
 
 NONE = "none"
-"""The stage while nothing is on record."""
+"""A chart is in this stage while the record has no such operation."""
 
 
 @frozen(kw_only=True)
 class Decision(Event):
-    """What a plan has decided.  Such events only exist within a step."""
+    """A planner's decision.  Such an event exists only within one step of the scheduler."""
 
 
 @frozen
 class NotYet:
-    """Nothing to decide before `until`, unless something happens; None if only an event matters."""
+    """There is nothing to decide before the time `until`, unless an event arrives.
+
+    If `until` is None, only an event can change that.
+    """
 
     until: float | None = None
     blocker: Reason | None = None
-    """The gate's reason, if the plan can act on it."""
+    """This is the gate's reason for waiting, if the planner can do something about it."""
 
 
 @frozen
-class Machine(Generic[D]):
-    """One of the charts in `statecharts/`, loaded when it is first used."""
+class Machine(Generic[ContextT]):
+    """A chart in `statecharts/`, with its conditions and actions.  It is loaded on first use."""
 
     name: str
-    conditions: Mapping[str, Callable[[D], bool]] = {}
-    actions: Mapping[str, Callable[[D], D]] = {}
-    _chart: list[Chart[D]] = Factory(list)
-    """Empty before that."""
+    conditions: Mapping[str, Callable[[ContextT], bool]] = {}
+    actions: Mapping[str, Callable[[ContextT], ContextT]] = {}
+    _chart: list[Chart[ContextT]] = Factory(list)
+    """This list caches the loaded chart, because the class is frozen."""
 
-    def fire(self, phase: str, event: str, context: D) -> Fired[D]:
-        """Take `event` in `phase`.  Raises IllegalEvent if it cannot happen there."""
+    def fire(self, phase: str, event: str, context: ContextT) -> Fired[ContextT]:
+        """Fire `event` in the state `phase`.  Raises IllegalEvent if the chart forbids that."""
         if not self._chart:
             self._chart.append(Chart(read(self.name), self.conditions, self.actions))
         return self._chart[0].fire(phase, event, context)
 
 
 def decide(machine: Machine[Context], context: Context, decision: Decision) -> Context:
-    """`context` after `decision`, by the machine's chart.
+    """Fire `decision` in the machine's chart, and record the stage that results.
 
-    The record has the state of a machine, with its stage, in the field of the machine's name.
+    The record's field with the machine's name, such as `Record.reseed`, holds the machine's state,
+    including its stage.  That field is None in the stage NONE.
     """
-    before = getattr(context.model.record, machine.name)
-    stage = NONE if before is None else before.stage.value
+    old_state = getattr(context.model.record, machine.name)
+    stage = NONE if old_state is None else old_state.stage.value
     fired = machine.fire(stage, event_name(type(decision)), evolve(context, event=decision))
-    after = evolve(fired.context, event=context.event)
+    new_context = evolve(fired.context, event=context.event)
     if fired.state == NONE:
-        over: dict[str, Any] = {machine.name: None}
-        return after.update_record(**over)
-    state = getattr(after.model.record, machine.name)
-    state = evolve(state, stage=type(state.stage)(fired.state))
-    return after.update_record(**{machine.name: state})
-
-
-# The steps of a member's life, by `statecharts/member.yaml`.
-#
-# Nothing else changes the step of a member that is on record.
-
-
-# When the cluster's chart refuses what an operator asks for, and why.
+        cleared: dict[str, Any] = {machine.name: None}
+        return new_context.update_record(**cleared)
+    new_state = getattr(new_context.model.record, machine.name)
+    new_state = evolve(new_state, stage=type(new_state.stage)(fired.state))
+    return new_context.update_record(**{machine.name: new_state})

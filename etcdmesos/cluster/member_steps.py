@@ -1,4 +1,7 @@
-"""TODO."""
+"""Moves a member through the steps of its life cycle, as `statecharts/member.yaml` defines them.
+
+No other code changes the step of a member that is in the record.
+"""
 
 from __future__ import annotations
 
@@ -21,18 +24,18 @@ MemberEvent = Literal[
 
 
 def advance(member: Member, event: MemberEvent) -> Member:
-    """`member` after `event`.  Raises IllegalEvent when that cannot happen in its step."""
+    """Return `member` in the step after `event`.  Raises IllegalEvent if the chart forbids that."""
     fired = MEMBER.fire(member.step.value, event, member)
     return evolve(fired.context, step=Step(fired.state))
 
 
 def has_id(member: Member) -> bool:
-    """Its ID in etcd is known."""
+    """Return whether the member's etcd ID is known."""
     return bool(member.id)
 
 
 def make_voter(member: Member) -> Member:
-    """It is a voter from now on."""
+    """Return the member with the role of a voter."""
     return evolve(member, role=Role.VOTER)
 
 

@@ -1,4 +1,8 @@
-"""TODO."""
+"""Manages the temporary URL from which a member downloads the snapshot to restore.
+
+The URL gives access to all of etcd's data.  It is therefore created only when it is needed, and
+revoked right afterwards.
+"""
 
 from __future__ import annotations
 
@@ -11,29 +15,35 @@ from etcdmesos.cluster.state.restore import RestorePoint
 
 
 def room(model: Model) -> int:
-    """The size up to which a snapshot keeps the change log's history: members must still write."""
+    """Return the size in bytes up to which a rebuilt snapshot keeps the change log's history.
+
+    That is 80% of the smallest quota, so that the members still have room for writes.
+    """
     quotas = (quota_of(member, model.settings) for member in model.record.members)
     return int(0.8 * min([model.settings.quota_bytes, *quotas]))
 
 
 def awaits_answer(model: Model) -> bool:
-    """Whether an answer about a backup is awaited."""
+    """Return whether a command to check or publish a backup is in progress."""
     return model.under_way(CheckBackup, PublishSnapshot) is not None
 
 
-def lend(context: Context, point: RestorePoint, ends_at: float) -> Context:
-    """Create an address; those of earlier schedulers have ended with them."""
+def publish_snapshot(context: Context, point: RestorePoint, deadline: float) -> Context:
+    """Request a download URL for `point` that lasts until `deadline`, unless there already is one.
+
+    A URL stops working when its scheduler exits, so a new scheduler requests its own.
+    """
     view = context.model.restoring
     if awaits_answer(context.model) or view.url:
         return context
     if context.now < view.again_at:
         return context.wake_by(view.again_at)
-    lending = PublishSnapshot(point=point, seconds=ends_at - context.now, room=room(context.model))
-    return context.ask(lending)
+    command = PublishSnapshot(point=point, seconds=deadline - context.now, room=room(context.model))
+    return context.ask(command)
 
 
 def end_loan(context: Context) -> Context:
-    """Make the address invalid, if there is one."""
+    """Revoke the download URL, if there is one."""
     if not context.model.restoring.url:
         return context
     return context.update(restoring=evolve(context.model.restoring, url="")).emit(

@@ -1,4 +1,12 @@
-"""TODO."""
+"""Answers questions about etcd's revisions across reseeds and restores.
+
+Clients must never see the same revision twice with different data.  The record therefore has the
+highest revision ever seen, which never decreases, and a restore bumps the snapshot's revisions
+above it.
+
+Some tools cannot bump revisions (etcdctl before 3.4.27).  The current cluster's revisions may then
+be lower than the highest ever seen, so the two are tracked separately.
+"""
 
 from __future__ import annotations
 
@@ -6,47 +14,54 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
 BUMP = 1_000_000_000
-"""How much higher than any known revision a restored cluster begins.  More than a week of writes,
-as clients may have seen newer revisions than this scheduler (etcd.io, disaster recovery: "Restoring
-with revision bump")."""
+"""A restored cluster starts this many revisions above the highest known one.
+
+Clients may have seen newer revisions than this scheduler, so this covers more than a week of
+writes.  See "Restoring with revision bump" in etcd's guide to disaster recovery.
+"""
 
 
 def highest_revision(model: Model) -> int:
-    """The highest revision ever seen, in this cluster or an earlier one."""
-    seen = (view.latest for view in model.views.values())
-    ours = (s.revision for s in seen if s and s.cluster_id == model.record.cluster_id)
-    return max([model.record.highest_revision, *ours])
+    """Return the highest revision ever seen, in this cluster or an earlier one."""
+    statuses = (view.latest for view in model.views.values())
+    revisions = (s.revision for s in statuses if s and s.cluster_id == model.record.cluster_id)
+    return max([model.record.highest_revision, *revisions])
 
 
 def published(model: Model) -> int:
-    """The newest revision that clients of the present cluster may have seen, as far as is known.
+    """Return the newest known revision that clients of the current cluster may have seen.
 
-    If the cluster began below the highest revision ever seen, only its first revision is on record;
-    newer ones are known from its members' answers to this scheduler.
+    If the cluster was recovered without a revision bump, the record has only its first revision.
+    Newer ones are then known only from this scheduler's probes of the members.
     """
     record = model.record
-    begun = next((one for one in record.recoveries if one.generation == record.generation), None)
-    if begun is None or begun.bump:
+    recovery = next(
+        (entry for entry in record.recoveries if entry.generation == record.generation), None
+    )
+    if recovery is None or recovery.bump:
         return record.highest_revision
-    return max([begun.revision, *(revision_of(model, member) for member in record.members)])
+    return max([recovery.revision, *(revision_of(model, member) for member in record.members)])
 
 
 def revision_of(model: Model, member: Member) -> int:
-    """The revision that `member` reported last; -1 if it reported none."""
+    """Return the revision that `member` reported last, or -1 if it has reported none."""
     latest = model.view(member.name).latest
     return -1 if latest is None else latest.revision
 
 
 def raises_revisions(model: Model) -> bool:
-    """Whether this scheduler's tool can raise revisions when it restores a snapshot."""
+    """Return whether this scheduler's restore tool can bump a snapshot's revisions."""
     restorer = model.settings.artifacts.restorer
     return restorer is not None and restorer.bumps
 
 
-def bump_beyond(model: Model, revision: int, generation: int) -> int:
-    """By how much to raise revisions when a snapshot of `revision` is restored as that
-    generation; 0 if the tool can't raise them.  Each attempt gets higher ones, as clients may have
-    written to the seed of an earlier one."""
+def revision_bump(model: Model, revision: int, generation: int) -> int:
+    """Return how much to add to the revisions of a snapshot that is restored as `generation`.
+
+    `revision` is the snapshot's own revision.  The result is 0 if the restore tool cannot bump
+    revisions.  Each attempt gets a larger bump, because clients may have written to the seed of an
+    earlier attempt.
+    """
     if not raises_revisions(model):
         return 0
     highest = max(highest_revision(model), _highest_before_record(model))
@@ -61,4 +76,6 @@ def _highest_before_record(model: Model) -> int:
     catalogue, owners = model.backups.catalogue, ("", model.settings.framework_name)
     if model.record.served or catalogue is None:
         return 0
-    return max((each.revision for each in catalogue.backups if each.framework in owners), default=0)
+    return max(
+        (backup.revision for backup in catalogue.backups if backup.framework in owners), default=0
+    )

@@ -1,10 +1,14 @@
-"""TODO."""
+"""Finishes a reseed or rollback: the seed becomes the cluster, in a single write of the record.
+
+From then on clients are sent to the seed, the tasks of all other members are killed, and missing
+members are added as usual.  This module sends no commands itself.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.cutover import left_behind, succeed
+from etcdmesos.cluster.cutover import left_behind, replace_cluster
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.membership.removal import dismiss
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
@@ -14,25 +18,27 @@ from etcdmesos.cluster.state.restore import Restored, RestorePoint
 from etcdmesos.etcd.raft_log import committed_revision
 
 
-def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
+def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
     model = context.model
     record, view = model.record, model.view(seed.name)
     assert view.latest is not None
     history: dict[str, Any] = {
-        "reseeds": (*record.reseeds, _told(model, reseed, seed, context.now))[-LONGEST_HISTORY:],
+        "reseeds": (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))[
+            -LONGEST_HISTORY:
+        ],
         "reseed_count": record.reseed_count + 1,
     }
     if reseed.living and reseed.point is not None:
-        told = _rollback(model, reseed, reseed.point, seed, context.now)
-        history = {"restores": (*record.restores, told)[-LONGEST_HISTORY:]}
-    # After a restore over a living cluster a backup has their data, and agents may have no room for
-    # another volume.
-    keep = 0.0 if reseed.living else model.settings.keep_for
+        entry = _rollback_history_entry(model, reseed, reseed.point, seed, context.now)
+        history = {"restores": (*record.restores, entry)[-LONGEST_HISTORY:]}
+    # After a rollback, do not keep the other members' volumes.  The undo backup has their data, and
+    # their agents may have no room for a second volume.
+    keep_seconds = 0.0 if reseed.living else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
-    return succeed(
+    return replace_cluster(
         with_leftovers(
-            dismiss(context, others, keep=keep), *after_reseed(model, reseed, context.now)
+            dismiss(context, others, keep=keep_seconds), *after_reseed(model, reseed, context.now)
         ),
         seed,
         reseed.generation,
@@ -41,7 +47,8 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
     )
 
 
-def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
+def _reseed_history_entry(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
+    """Return the entry for `Record.reseeds` that describes this successful reseed."""
     chosen = reseed.chosen
     assert chosen is not None
     revision = committed_revision(chosen.revision, chosen.tail)
@@ -55,7 +62,7 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
         highest_revision=max(model.record.highest_revision, revision),
         proven=reseed.proven,
         by_operator=reseed.by_operator,
-        past=_past(model, seed),
+        past=_former_data_locations(model, seed),
         backup=reseed.point.name if reseed.point is not None else "",
         survivor_revision=reseed.survivor_revision,
         log_fault=reseed.log_fault,
@@ -63,9 +70,10 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
     )
 
 
-def _rollback(
+def _rollback_history_entry(
     model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
 ) -> Restored:
+    """Return the entry for `Record.restores` that describes this successful rollback."""
     assert reseed.chosen is not None
     return Restored(
         generation=reseed.generation,
@@ -78,12 +86,12 @@ def _rollback(
         why=reseed.why,
         by_operator=reseed.by_operator,
         member=seed.name,
-        past=_past(model, seed),
+        past=_former_data_locations(model, seed),
         before=reseed.before,
         details=reseed.details,
     )
 
 
-def _past(model: Model, seed: Member) -> tuple[str, ...]:
-    """Where the members' data is, the seed's own among it."""
+def _former_data_locations(model: Model, seed: Member) -> tuple[str, ...]:
+    """Return where each member of the old cluster has its data, starting with the seed."""
     return left_behind((seed, *(m for m in model.record.members if m.name != seed.name)))

@@ -1,4 +1,8 @@
-"""Decisions about a reseed: the events of `statecharts/reseed.yaml`, and what each changes."""
+"""The events, conditions and actions of `statecharts/reseed.yaml`.
+
+Each event is a decision about a reseed.  The actions change the model and its record, and `decide`
+then saves the new stage.  `stages.py` sends the commands of that stage.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +16,10 @@ from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.queries.addresses import readdressed_names
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
-from etcdmesos.cluster.queries.revisions import bump_beyond, highest_revision
+from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
-from etcdmesos.cluster.reseed.cutover import flip
-from etcdmesos.cluster.reseed.quorum_watch import quorum_is_back, stop_watching
+from etcdmesos.cluster.reseed.cutover import cut_over
+from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, stop_watching
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
 from etcdmesos.cluster.state.reseed import Chosen, Reseed, ReseedStage
@@ -30,24 +34,24 @@ from etcdmesos.statemachine.context import event_of
 
 @frozen(kw_only=True)
 class Begun(Decision):
-    """Quorum is lost, and a new cluster may be started."""
+    """Quorum is lost and a reseed is allowed, or a rollback is ready to stop the members."""
 
     why: str
     unproven: bool
-    """Whether a seed may start although members out of reach could still serve."""
+    """A seed may start although unreachable members could still serve."""
     by_operator: bool
     member: str = ""
-    """The member that the operator wants as the seed; "" for the best one."""
+    """The operator wants this member as the seed.  With "", the scheduler chooses."""
     point: RestorePoint | None = None
-    """The backup that the cluster, which is alive, is to be set back to."""
+    """If set, the running cluster is rolled back to this backup."""
     before: str = ""
-    """The backup of it that was taken first."""
+    """This backup was taken just before the rollback, and undoes it."""
     details: RestoreDetails = NO_DETAILS
 
 
 @frozen(kw_only=True)
 class Ordered(Decision):
-    """The operator wants the attempt to go on, although members out of reach could still serve."""
+    """The operator asks to continue the attempt, although unreachable members may still serve."""
 
     why: str
     member: str
@@ -55,7 +59,7 @@ class Ordered(Decision):
 
 @frozen(kw_only=True)
 class Measured(Decision):
-    """Every member that answers has given a snapshot, or failed to in time."""
+    """Every member that responds has saved a snapshot, failed, or timed out."""
 
 
 @frozen(kw_only=True)
@@ -67,7 +71,7 @@ class HoldUnconfirmed(Decision):
 
 @frozen(kw_only=True)
 class CopyNeeded(Decision):
-    """The best candidate gave no snapshot while it ran."""
+    """The best candidate has no snapshot yet, so it must copy its data or fetch the backup."""
 
     member: str
     proven: bool
@@ -75,7 +79,7 @@ class CopyNeeded(Decision):
 
 @frozen(kw_only=True)
 class Copied(Decision):
-    """There is a snapshot of the copy."""
+    """The candidate now has a snapshot."""
 
 
 @frozen(kw_only=True)
@@ -84,7 +88,7 @@ class UndoSaved(Decision):
 
     backup: str
     warning: str = ""
-    """Which acknowledged writes it may lack; "" if it has all of them."""
+    """This text says which acknowledged writes the backup may lack, or is "" if it has all."""
 
 
 @frozen(kw_only=True)
@@ -96,15 +100,15 @@ class ExtensionNeeded(Decision):
 
 @frozen(kw_only=True)
 class Extended(Decision):
-    """The candidate has extended its snapshot, or no longer works on that."""
+    """The candidate has extended its snapshot, or has stopped trying."""
 
 
 @frozen(kw_only=True)
 class BackupDropped(Decision):
-    """The snapshot that was made from a backup and the change log does not reach the candidate."""
+    """The candidate cannot fetch the snapshot that was built from a backup and the change log."""
 
     why: str = ""
-    """Why no other one is made; "" if one is."""
+    """If set, this text says why no other such snapshot will be built."""
 
 
 @frozen(kw_only=True)
@@ -117,7 +121,7 @@ class CandidateFailed(Decision):
 
 @frozen(kw_only=True)
 class BackupPreferred(Decision):
-    """A sound backup is newer than every survivor."""
+    """A verified backup is newer than every survivor."""
 
     point: RestorePoint
 
@@ -144,24 +148,24 @@ class SeedVerified(Decision):
 
 
 @frozen(kw_only=True)
-class Ended(Decision):
-    """Members start on their own data again."""
+class ReleaseNeeded(Decision):
+    """The attempt stops without a new cluster, so the members restart with their own data."""
 
     why: str
 
 
 @frozen(kw_only=True)
-class QuorumReturned(Ended):
+class QuorumReturned(ReleaseNeeded):
     """The old quorum is back."""
 
 
 @frozen(kw_only=True)
-class MajorityIntact(Ended):
+class MajorityIntact(ReleaseNeeded):
     """The held members may form a quorum once they are restarted."""
 
 
 @frozen(kw_only=True)
-class GivenUp(Ended):
+class Abandoned(ReleaseNeeded):
     """No member can become the seed."""
 
 
@@ -178,29 +182,17 @@ class Released(Decision):
 
 
 @frozen(kw_only=True)
-class NobodyLeft(Decision):
-    """Every member has ended: there is no survivor, and restarting them on their data is better."""
+class AllMembersExited(Decision):
+    """Every member has exited.  No survivor is left, so they are better restarted on their data."""
 
 
 @frozen(kw_only=True)
 class ClusterRestored(Decision):
-    """Every member has ended, and the cluster is made from a backup instead."""
-
-
-# Makes the new cluster the cluster, in a single write of the record.
-#
-# From then on clients are sent to it, the tasks of all other members are killed, and missing
-# members are added as usual.  Sends nothing itself.
-
-
-# What each decision about a reseed changes: the actions of `statecharts/reseed.yaml`.
-#
-# They only change the model and its record, and send nothing.  `decisions.decide` records the
-# stage.
+    """Every member has exited, and the cluster is restored from a backup instead."""
 
 
 def record_attempt(context: Context) -> Context:
-    """Put a new attempt on record, before any order is sent."""
+    """Add a new attempt to the record, before any command is sent to an executor."""
     begun, model = event_of(context, Begun), context.model
     generation = model.record.next_generation
     reseed = Reseed(
@@ -217,27 +209,29 @@ def record_attempt(context: Context) -> Context:
         details=begun.details,
     )
     highest = highest_revision(model)
-    # An etcd that has never answered since its start has had its restart.
-    context = _restarted(context, (m.name for m in model.record.members if is_loading(model, m)))
+    # An etcd that has not responded since it started counts as already restarted.
+    context = _mark_restarted(
+        context, (m.name for m in model.record.members if is_loading(model, m))
+    )
     return context.update(unread_backup=None).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
 
 
-def record_order(context: Context) -> Context:
-    """Note that the operator asked for the attempt under way."""
-    ordered = event_of(context, Ordered)
-    if ordered.member and not _reseed(context).living:
+def record_operator_request(context: Context) -> Context:
+    """Record that the operator has requested the attempt that is in progress."""
+    request = event_of(context, Ordered)
+    if request.member and not _current_reseed(context).living:
         # The operator wants that member's own data.
         context = context.update_reseed(point=None, survivor_revision=0)
     return context.update_reseed(
-        why=ordered.why, by_operator=True, unproven=True, member=ordered.member
+        why=request.why, by_operator=True, unproven=True, member=request.member
     )
 
 
-def end_the_unconfirmed(context: Context) -> Context:
-    """Rule out members that may still vote; `stages.py` shuts their executors down."""
-    reseed, names = _reseed(context), event_of(context, HoldUnconfirmed).members
+def rule_out_unconfirmed(context: Context) -> Context:
+    """Rule out the members whose etcd may still vote.  `stages.py` then kills their tasks."""
+    reseed, names = _current_reseed(context), event_of(context, HoldUnconfirmed).members
     return context.update_reseed(
         failures={
             **reseed.failures,
@@ -247,15 +241,15 @@ def end_the_unconfirmed(context: Context) -> Context:
     )
 
 
-def rule_out(context: Context) -> Context:
-    """Rule out a member as the seed."""
+def rule_out_candidate(context: Context) -> Context:
+    """Record why a member, a backup or a part of the change log cannot be used for the seed."""
     failed = event_of(context, CandidateFailed)
-    failures = {**_reseed(context).failures, failed.member: failed.why}
+    failures = {**_current_reseed(context).failures, failed.member: failed.why}
     return context.update_reseed(failures=failures, seed="")
 
 
-def choose_candidate(context: Context) -> Context:
-    """Note whose data is to be copied."""
+def choose_member_to_copy(context: Context) -> Context:
+    """Record which member must copy its data or fetch the backup."""
     needed = event_of(context, CopyNeeded)
     return context.update_reseed(seed=needed.member, proven=needed.proven)
 
@@ -263,7 +257,7 @@ def choose_candidate(context: Context) -> Context:
 def record_undo(context: Context) -> Context:
     """Save the name of the backup that undoes the rollback, and what it may lack."""
     saved = event_of(context, UndoSaved)
-    details = _reseed(context).details
+    details = _current_reseed(context).details
     caveat = "; ".join(filter(None, [details.caveat, saved.warning]))
     return context.update_reseed(
         before=saved.backup, undo_pending=False, seed="", details=evolve(details, caveat=caveat)
@@ -273,86 +267,87 @@ def record_undo(context: Context) -> Context:
 def choose_backup(context: Context) -> Context:
     """Have the seed restore the backup instead of its own data."""
     point, best = event_of(context, BackupPreferred).point, candidates(context.model)[0]
-    own = best.own_revision if point.moment is not None else 0
-    return context.update_reseed(point=point, survivor_revision=own)
+    survivor_revision = best.own_revision if point.moment is not None else 0
+    return context.update_reseed(point=point, survivor_revision=survivor_revision)
 
 
 def drop_backup(context: Context) -> Context:
     """Forget the backup, so that all copies are compared again."""
-    why, failures = event_of(context, BackupDropped).why, _reseed(context).failures
+    why, failures = event_of(context, BackupDropped).why, _current_reseed(context).failures
     failures = {**failures, change_log.NOT_RESTORED: why} if why else failures
     return context.update_reseed(point=None, survivor_revision=0, seed="", failures=failures)
 
 
-def choose_to_extend(context: Context) -> Context:
-    """Note whose snapshot is to be extended."""
+def choose_member_to_extend(context: Context) -> Context:
+    """Record which member must extend its snapshot from the change log."""
     return context.update_reseed(seed=event_of(context, ExtensionNeeded).member)
 
 
-def choose_again(context: Context) -> Context:
+def clear_choice(context: Context) -> Context:
     """Forget the choice, so that the best candidate is chosen again."""
     return context.update_reseed(seed="")
 
 
 def choose_seed(context: Context) -> Context:
-    """Record the seed and its snapshot; that is also sent as a backup."""
+    """Record the seed and its snapshot.  A survivor's snapshot is also uploaded as a backup."""
     event = event_of(context, SeedChosen)
-    context = _note_the_log(context, event.candidate)
-    model, best, taken = context.model, event.candidate, event.candidate.snapshot
-    assert taken is not None
+    context = _record_change_log_result(context, event.candidate)
+    model, best, snapshot = context.model, event.candidate, event.candidate.snapshot
+    assert snapshot is not None
     chosen = Chosen(
-        sha256=taken.sha256,
-        revision=taken.revision,
+        sha256=snapshot.sha256,
+        revision=snapshot.revision,
         commit_index=best.position.commit_index,
         last_index=best.position.last_index,
         last_term=best.position.last_term,
-        tail=taken.tail if taken.committed < taken.revision else None,
-        bump=bump_beyond(model, taken.revision, _reseed(context).generation),
+        tail=snapshot.tail if snapshot.committed < snapshot.revision else None,
+        bump=revision_bump(model, snapshot.revision, _current_reseed(context).generation),
     )
     report = report_of(model, best.member)
     # A backup must have only committed writes, as the change log may continue it.
-    if _reseed(context).point is None and chosen.tail is None:
-        context = send_survivor(context, best.member, taken, report.term if report else 0)
+    if _current_reseed(context).point is None and chosen.tail is None:
+        context = send_survivor(context, best.member, snapshot, report.term if report else 0)
     context = context.update_reseed(seed=best.member.name, proven=event.proven, chosen=chosen)
-    return _asking_for_progress_anew(context)
+    return _reset_write_probe(context)
 
 
-def _note_the_log(context: Context, best: Candidate) -> Context:
+def _record_change_log_result(context: Context, best: Candidate) -> Context:
     """Save what the change log adds to the seed, and what it cannot add."""
-    model, reseed = context.model, _reseed(context)
+    model, reseed = context.model, _current_reseed(context)
     assert best.snapshot is not None
     if reseed.living:
         return context
     if reseed.point is None:
-        context = context.update_reseed(survivor_revision=_before_extension(model, best))
+        context = context.update_reseed(survivor_revision=_revision_before_extension(model, best))
     highest = max(model.record.highest_revision, change_log.last_revision(model))
     fault = change_log.fault(model, best.member)
     return context.update_record(highest_revision=highest).update_reseed(log_fault=fault)
 
 
-def _before_extension(model: Model, best: Candidate) -> int:
-    """The revision from which the change log has added to its snapshot; 0 if it added nothing."""
+def _revision_before_extension(model: Model, best: Candidate) -> int:
+    """Return the revision after which the change log extended the snapshot, or 0 if it did not."""
     report = report_of(model, best.member)
-    own, extended = (report.snapshot, report.extended) if report else (None, None)
-    if own is None or extended is None or extended.revision == own.revision:
+    original, extended = (report.snapshot, report.extended) if report else (None, None)
+    if original is None or extended is None or extended.revision == original.revision:
         return 0
-    return own.revision if extended.revision > own.revision else own.committed
+    return original.revision if extended.revision > original.revision else original.committed
 
 
-def take_over(context: Context) -> Context:
-    """Make the seed the cluster."""
-    reseed = _reseed(context)
+def make_seed_the_cluster(context: Context) -> Context:
+    """Replace the old cluster with the verified seed."""
+    reseed = _current_reseed(context)
     seed = context.model.record.member(reseed.seed)
     assert seed is not None
-    return flip(context, reseed, seed)
+    return cut_over(context, reseed, seed)
 
 
-def put_seed_back(context: Context) -> Context:
-    """Undo a failed seed; the next try has a new generation."""
-    reseed, why = _reseed(context), event_of(context, SeedFailed).why
+def discard_failed_seed(context: Context) -> Context:
+    """Rule out the seed that failed, and prepare to try again in a new generation."""
+    reseed, why = _current_reseed(context), event_of(context, SeedFailed).why
     failure = {reseed.seed: why}
     if reseed.member and reseed.survivor_revision:
-        # No other member will be tried, and its own snapshot may work.
+        # The operator chose this member, so no other one will be tried.  Blame the change log
+        # instead, because the member's own snapshot may still work.
         failure = {
             change_log.NOT_EXTENDED: f"produced a seed member that failed: {reseed.seed} {why}"
         }
@@ -360,63 +355,63 @@ def put_seed_back(context: Context) -> Context:
         # This task would run the old cluster's etcd at the new address.  The next one only holds
         # the data.
         context = context.update_reseed(disobedient=(*reseed.disobedient, reseed.seed))
-    context = _in_a_new_generation(context).update_reseed(
+    context = _start_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),
         seed="",
         chosen=None,
         restarted=False,
     )
-    return _asking_for_progress_anew(context)
+    return _reset_write_probe(context)
 
 
-def release(context: Context) -> Context:
+def release_members(context: Context) -> Context:
     """Let all members start etcd on their own data again.
 
-    The order has a new generation, so that executors ignore older ones that arrive late.
+    The command has a new generation, so that executors ignore older commands that arrive late.
     """
-    why, point = event_of(context, Ended).why, _reseed(context).point
-    if point is not None and _reseed(context).living:
-        order = Rollback(source=Source(name=point.name), since=context.now, failure=why)
-        context = context.update(rollback=order)
+    why, point = event_of(context, ReleaseNeeded).why, _current_reseed(context).point
+    if point is not None and _current_reseed(context).living:
+        failed_rollback = Rollback(source=Source(name=point.name), since=context.now, failure=why)
+        context = context.update(rollback=failed_rollback)
     if stopped := held_names(context.model):
-        # What they said before, and committed, is no sign that they serve again.
-        context = _asking_for_progress_anew(context)
+        # Probes and writes from before the members were stopped do not show that they serve again.
+        context = _reset_write_probe(context)
         context = context.update(views=without(context.model.views, *stopped))
-    context = _in_a_new_generation(stop_watching(context))
+    context = _start_new_generation(stop_watching(context))
     return context.update_reseed(
         disobedient=(), seed="", chosen=None, why=why, details=NO_DETAILS, undo_pending=False
     )
 
 
-def note_restart(context: Context) -> Context:
-    """Note which members are restarted, so that the next attempt does not repeat that."""
-    return _restarted(context, held_names(context.model))
+def remember_restarts(context: Context) -> Context:
+    """Remember that the held members are restarted, so that the next attempt does not repeat it."""
+    return _mark_restarted(context, held_names(context.model))
 
 
-def _restarted(context: Context, names: Iterable[str]) -> Context:
-    seconds = dict.fromkeys(names, copy_seconds(context.model))
-    return context.update(restarted_intact={**seconds, **context.model.restarted_intact})
+def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
+    """Add the members to `Model.restarted_intact`, with the time that they may need to load."""
+    load_seconds = dict.fromkeys(names, copy_seconds(context.model))
+    return context.update(restarted_intact={**load_seconds, **context.model.restarted_intact})
 
 
 def count_failure(context: Context) -> Context:
     """Count the failure, so that the next attempt waits longer."""
-    why = event_of(context, GivenUp).why
+    why = event_of(context, Abandoned).why
     failures = context.model.record.reseed_failures + 1
     return context.update_record(
         reseed_failures=failures, reseed_setback=f"an attempt in which {why}"
     )
 
 
-def leave_alone(context: Context) -> Context:
-    """Stop waiting for these members' release."""
+def stop_awaiting_release(context: Context) -> Context:
+    """Stop waiting for the members that have not confirmed their release."""
     names = event_of(context, ReleaseUnconfirmed).members
-    return context.update_reseed(disobedient=(*_reseed(context).disobedient, *names))
+    return context.update_reseed(disobedient=(*_current_reseed(context).disobedient, *names))
 
 
-def start_anew(context: Context) -> Context:
-    """Treat members that were stopped as if they had just started, so that none is replaced at
-    once."""
+def reset_failure_timers(context: Context) -> Context:
+    """Treat all members as just started, so that none is replaced for having been stopped."""
     views = {
         name: evolve(view, failing_since=None, probe_at=context.now)
         for name, view in context.model.views.items()
@@ -424,25 +419,25 @@ def start_anew(context: Context) -> Context:
     return context.update(views=views, apart_since={})
 
 
-def _reseed(context: Context) -> Reseed:
+def _current_reseed(context: Context) -> Reseed:
     reseed = context.model.record.reseed
     assert reseed is not None
     return reseed
 
 
-def _in_a_new_generation(context: Context) -> Context:
+def _start_new_generation(context: Context) -> Context:
     generation = context.model.record.next_generation
     context = context.update_record(attempted_generation=generation)
     return context.update_reseed(generation=generation)
 
 
-def _asking_for_progress_anew(context: Context) -> Context:
-    """Forget which writes were committed: those of stopped members don't show that etcd serves."""
+def _reset_write_probe(context: Context) -> Context:
+    """Forget the last test write: a write from before etcd stopped does not show that it serves."""
     return context.update(progress=ProgressView())
 
 
 def is_rollback(context: Context) -> bool:
-    """The cluster is alive, and is to be set back to a backup."""
+    """Return whether the new attempt rolls a running cluster back to a backup."""
     return event_of(context, Begun).point is not None
 
 
@@ -453,24 +448,24 @@ RESEED: Machine[Context] = Machine(
         action.__name__: action
         for action in (
             record_attempt,
-            record_order,
-            end_the_unconfirmed,
-            rule_out,
-            choose_candidate,
+            record_operator_request,
+            rule_out_unconfirmed,
+            rule_out_candidate,
+            choose_member_to_copy,
             record_undo,
             choose_backup,
             drop_backup,
-            choose_to_extend,
-            choose_again,
+            choose_member_to_extend,
+            clear_choice,
             choose_seed,
-            take_over,
-            put_seed_back,
-            release,
-            quorum_is_back,
-            note_restart,
+            make_seed_the_cluster,
+            discard_failed_seed,
+            release_members,
+            clear_quorum_loss,
+            remember_restarts,
             count_failure,
-            leave_alone,
-            start_anew,
+            stop_awaiting_release,
+            reset_failure_timers,
         )
     },
 )

@@ -1,6 +1,7 @@
-"""Looks for copies that are newer than every survivor: the change log, and backups.
+"""Looks in the change log and the backups for a copy that is newer than every survivor.
 
-This asks for them and takes the answers in.  `safety/seed_choice.py` decides which is used.
+This module starts the searches and handles their results.  `safety/seed_choice.py` decides which
+copy is used.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from etcdmesos.cluster.reseed.decisions import (
     BackupPreferred,
     CandidateFailed,
 )
-from etcdmesos.cluster.reseed.timeouts import copy_limit
+from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
 from etcdmesos.cluster.snapshot_download import awaits_answer, room
@@ -33,20 +34,21 @@ from etcdmesos.statemachine.context import event_of
 
 
 def _in_stage(model: Model, stage: ReseedStage) -> bool:
+    """Return whether this scheduler is in charge, and a reseed is in `stage`."""
     reseed = model.record.reseed
     return model.in_charge and reseed is not None and reseed.stage is stage
 
 
-def _best(model: Model) -> Candidate | None:
-    """The best candidate, once all members are held and it has a snapshot."""
+def _best_candidate(model: Model) -> Candidate | None:
+    """Return the best candidate if all members are held and it has a snapshot, or else None."""
     if not _in_stage(model, ReseedStage.HOLDING) or not_held(model):
         return None
     best = next(iter(candidates(model)), None)
     return best if best is not None and best.snapshot is not None else None
 
 
-def is_reading(model: Model) -> bool:
-    """Whether a copy that is known to be newer is being read, and that has not failed yet."""
+def is_reading_newer_copy(model: Model) -> bool:
+    """Return whether a copy that is known to be newer is being read, and has not failed yet."""
     search = change_log.last_search(model)
     if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
         return change_log.last_revision(model) > search.found.last
@@ -54,20 +56,23 @@ def is_reading(model: Model) -> bool:
 
 
 def retry_failed_reads(context: Context) -> Context:
-    """Between attempts, find out when the backup or the stored log can be read again."""
+    """Between attempts, check whether an unreadable backup or change log can be read again."""
     model, search = context.model, change_log.failed_search(context.model)
     if model.unread_backup is not None:
-        context = _check(context, model.unread_backup.source)
-    return context if search is None else _search_target(context, search.found.after)
+        context = _request_backup_check(context, model.unread_backup.source)
+    return context if search is None else _search_backup_target(context, search.found.after)
 
 
 # The change log
 
 
-def search_log(context: Context) -> Context:
-    """Look in memory first, and at the backup target only if that may have more."""
+def search_change_log(context: Context) -> Context:
+    """Search the change log for revisions that the best candidate lacks.
+
+    The scheduler's memory is searched first, and the backup target only if it may have more.
+    """
     model = context.model
-    best = _best(model)
+    best = _best_candidate(model)
     if best is None or not change_log.applies(model, best.member):
         return context
     search, cluster_id = change_log.search_for(model, best.member), model.record.cluster_id
@@ -75,26 +80,30 @@ def search_log(context: Context) -> Context:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
     if change_log.is_complete(model, search):
         return context
-    return _search_target(context, best.own_revision)
+    return _search_backup_target(context, best.own_revision)
 
 
-def _search_target(context: Context, after: int) -> Context:
-    cluster_id, suspect = context.model.record.cluster_id, context.model.record.suspect_logs
-    known = notes_of(context.model.record).newest_backup
+def _search_backup_target(context: Context, after: int) -> Context:
+    """Search the change log at the backup target for the revisions after `after`."""
+    cluster_id, suspect_logs = context.model.record.cluster_id, context.model.record.suspect_logs
+    newest_backup = notes_of(context.model.record).newest_backup
     return context.ask(
         c.FindStoredChanges(
-            cluster_id=cluster_id, after=after, suspect_logs=suspect, expected=known
+            cluster_id=cluster_id, after=after, suspect_logs=suspect_logs, expected=newest_backup
         )
     )
 
 
 def take_changes_found(context: Context) -> Context:
-    """Note how far the change log extends the best candidate.  During an extension the answer is
-    dropped, and asked for again afterwards."""
+    """Remember how far the change log extends the best candidate.
+
+    A result that arrives while a snapshot is being extended is dropped.  The search is repeated
+    afterwards.
+    """
     event, model = event_of(context, e.ChangesFound), context.model
     if event.found.stored and change_log.failed_search(model) is not None:
         return context.update(log_search=None)
-    best, record = _best(model), model.record
+    best, record = _best_candidate(model), model.record
     if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
         return context
     assert record.reseed is not None
@@ -104,7 +113,7 @@ def take_changes_found(context: Context) -> Context:
 
 
 def take_search_failure(context: Context, _command: c.Command) -> Context:
-    """Note why the change log at the backup target was not read."""
+    """Remember why the change log at the backup target could not be read."""
     search = change_log.last_search(context.model) or change_log.failed_search(context.model)
     if search is None:
         return context
@@ -112,22 +121,22 @@ def take_search_failure(context: Context, _command: c.Command) -> Context:
 
 
 def publish_changes(context: Context) -> Context:
-    """Create the address at which the candidate fetches the revisions that were found."""
+    """Request the URL from which the candidate downloads the revisions that it lacks."""
     model, search = context.model, change_log.last_search(context.model)
     if search is None or model.restoring.url or model.under_way(c.PublishChanges):
         return context
-    publishing = c.PublishChanges(
+    command = c.PublishChanges(
         cluster_id=model.record.cluster_id,
         after=search.found.after,
         last=search.found.last,
         suspect_logs=model.record.suspect_logs,
-        seconds=copy_limit(model),
+        seconds=copy_timeout(model),
     )
-    return context.ask(publishing)
+    return context.ask(command)
 
 
 def take_changes_published(context: Context) -> Context:
-    """There is an address for the revisions."""
+    """Remember the download URL of the revisions, or revoke it if they are no longer needed."""
     event, model = event_of(context, e.ChangesPublished), context.model
     search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
     if search is None or (search.found.after, search.found.last) != (event.after, event.last):
@@ -138,9 +147,13 @@ def take_changes_published(context: Context) -> Context:
 # Backups
 
 
-def _better_backup(model: Model) -> Manifest | None:
-    """None while the change log in memory may still make the backup unnecessary."""
-    best = _best(model)
+def _backup_newer_than_survivors(model: Model) -> Manifest | None:
+    """Return a backup that is newer than the best candidate's snapshot, or None.
+
+    The result is also None until the change log in memory has been searched, because that may make
+    the backup unnecessary.
+    """
+    best = _best_candidate(model)
     if best is None or best.snapshot is None:
         return None
     if change_log.applies(model, best.member) and not change_log.search_for(model, best.member):
@@ -148,20 +161,26 @@ def _better_backup(model: Model) -> Manifest | None:
     return newer_backup(model, best.member, best.snapshot)
 
 
-def _source(model: Model, backup: Manifest) -> Source:
+def _source_for(model: Model, backup: Manifest) -> Source:
+    """Return the source that restores `backup`, plus all of its change log if that is usable."""
     assert model.record.reseed is not None
-    logged = model.settings.change_log
-    usable = change_log.NOT_RESTORED not in model.record.reseed.failures
-    return Source(name=backup.name, at=END if logged and usable else None)
+    log_enabled = model.settings.change_log
+    log_usable = change_log.NOT_RESTORED not in model.record.reseed.failures
+    return Source(name=backup.name, at=END if log_enabled and log_usable else None)
 
 
-def check_backup(context: Context) -> Context:
-    """Have the backup read back that is better than every survivor."""
-    backup = _better_backup(context.model)
-    return context if backup is None else _check(context, _source(context.model, backup))
+def check_newer_backup(context: Context) -> Context:
+    """Request a check of the backup that is newer than every survivor, if there is one."""
+    backup = _backup_newer_than_survivors(context.model)
+    return (
+        context
+        if backup is None
+        else _request_backup_check(context, _source_for(context.model, backup))
+    )
 
 
-def _check(context: Context, source: Source) -> Context:
+def _request_backup_check(context: Context, source: Source) -> Context:
+    """Ask the adapter to read and verify `source`, unless it is already busy with a backup."""
     model, settings = context.model, context.model.settings.restore
     if awaits_answer(model):
         return context
@@ -177,19 +196,28 @@ def _check(context: Context, source: Source) -> Context:
     return context.ask(check, every=settings.again_first)
 
 
-def wants_backup(model: Model, source: Source) -> bool:
-    """Whether the reseed in progress waits for that backup to be checked."""
-    backup = _better_backup(model)
-    return backup is not None and source == _source(model, backup)
+def awaits_check_of(model: Model, source: Source) -> bool:
+    """Return whether the reseed in progress is waiting for the check of `source`."""
+    backup = _backup_newer_than_survivors(model)
+    return backup is not None and source == _source_for(model, backup)
 
 
-def take_check_failure(context: Context, source: Source, reason: str) -> Context:
-    """Note why a backup that is known to be newer was not read."""
+def handle_newer_backup_unreadable(context: Context, source: Source, reason: str) -> Context:
+    """Remember why a backup that is known to be newer than every survivor could not be read."""
     model = context.model
-    best, backup, unread = _best(model), _better_backup(model), model.unread_backup
+    best, backup, unread = (
+        _best_candidate(model),
+        _backup_newer_than_survivors(model),
+        model.unread_backup,
+    )
     if unread is not None and unread.source == source:
         return context.update(unread_backup=evolve(unread, failure=reason))
-    if best is None or best.snapshot is None or backup is None or source != _source(model, backup):
+    if (
+        best is None
+        or best.snapshot is None
+        or backup is None
+        or source != _source_for(model, backup)
+    ):
         return context
     if not (revision := revision_beyond(model, backup, best.snapshot)):
         return context
@@ -203,9 +231,9 @@ def take_check_failure(context: Context, source: Source, reason: str) -> Context
     return context.update(unread_backup=unread)
 
 
-def take_backup(context: Context, event: e.BackupChecked) -> Context:
-    """Prefer the backup, unless its change log ends too early to be of use."""
-    best, point = _best(context.model), event.point
+def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Context:
+    """Choose the verified backup for the seed, unless its change log stops too early to help."""
+    best, point = _best_candidate(context.model), event.point
     assert best is not None
     assert best.snapshot is not None
     too_short = point.revision < max(best.snapshot.committed, best.own_revision + 1)
@@ -215,17 +243,23 @@ def take_backup(context: Context, event: e.BackupChecked) -> Context:
     return decide(RESEED, context, BackupPreferred(point=point))
 
 
-def take_damage(context: Context, event: e.BackupDamaged) -> Context:
-    """Rule out the backup; or only a segment, so that the log is used up to the damage."""
-    known = change_log.damaged_segments(context.model)
-    segment = event.name.endswith(SEGMENT) and event.name not in known
-    name = event.name if segment else event.source.name
+def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Context:
+    """Rule out the damaged backup, or only the damaged segment of its change log.
+
+    In the second case, the change log is still used up to that segment.
+    """
+    known_damaged = change_log.damaged_segments(context.model)
+    is_new_segment = event.name.endswith(SEGMENT) and event.name not in known_damaged
+    name = event.name if is_new_segment else event.source.name
     return decide(RESEED, context, CandidateFailed(member=name, why=event.reason))
 
 
-def drop_unpublished(context: Context) -> Context:
-    """A scheduler that has taken over cannot make a snapshot again whose last revisions were only
-    in its predecessor's memory."""
+def drop_unpublishable_backup(context: Context) -> Context:
+    """Drop a backup that was extended from the change log, after publishing it has failed.
+
+    Its last revisions may have been only in the previous scheduler's memory.  After a failover, the
+    same snapshot then cannot be built again.
+    """
     reseed = context.model.record.reseed
     if reseed is None or not reseed.survivor_revision:
         return context

@@ -1,6 +1,6 @@
-"""The orders to executors in each stage of a reseed, and when they are sent again.
+"""Chooses the command for each executor in each stage of a reseed, and sends it.
 
-Mesos delivers a message at most once, so an order is repeated until a report answers it.
+Mesos delivers a message at most once, so a command is repeated until a report confirms it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     reports_state,
     seed_started,
 )
-from etcdmesos.cluster.reseed.timeouts import copy_limit
+from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.snapshot_download import room
 from etcdmesos.cluster.state.model import Context, Model, OrderSent
@@ -27,56 +27,63 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Order
 
 
-def send_orders(context: Context) -> Context:
-    """Send every reachable member its order, if that is due."""
-    view, reach = (
+def send_executor_commands(context: Context) -> Context:
+    """Send each reachable member its command, if that is new or due to be repeated."""
+    view, reachable_tasks = (
         context.model.reseeding,
         {m.tasks[-1].id for m in reachable_members(context.model)},
     )
-    if not reach >= view.sent.keys():
-        sent = {task_id: one for task_id, one in view.sent.items() if task_id in reach}
+    if not reachable_tasks >= view.sent.keys():
+        sent = {
+            task_id: entry for task_id, entry in view.sent.items() if task_id in reachable_tasks
+        }
         context = context.update(reseeding=evolve(view, sent=sent))
     for member in reachable_members(context.model):
-        order = order_for(context.model, member, context.now)
-        if order is not None:
-            context = _send(context, member, order)
+        command = _command_for(context.model, member, context.now)
+        if command is not None:
+            context = _send_if_due(context, member, command)
     return context
 
 
-def _send(context: Context, member: Member, order: Order) -> Context:
+def _send_if_due(context: Context, member: Member, command: Order) -> Context:
+    """Send `command` to the member, unless the same command was sent only a moment ago."""
     view, task_id = context.model.reseeding, member.tasks[-1].id
-    sent = view.sent.get(task_id)
-    if sent is not None and sent.order == order and context.now < sent.again_at:
-        return context.wake_by(sent.again_at)
-    since = sent.since if sent is not None and sent.order == order else context.now
-    again = context.now + context.model.settings.order_again
-    noted = {**view.sent, task_id: OrderSent(order=order, since=since, again_at=again)}
+    previous = view.sent.get(task_id)
+    if previous is not None and previous.order == command and context.now < previous.again_at:
+        return context.wake_by(previous.again_at)
+    first_sent_at = (
+        previous.since if previous is not None and previous.order == command else context.now
+    )
+    resend_at = context.now + context.model.settings.order_again
+    sent = {**view.sent, task_id: OrderSent(order=command, since=first_sent_at, again_at=resend_at)}
     return (
-        context.update(reseeding=evolve(view, sent=noted))
-        .wake_by(again)
-        .emit(message(member, order))
+        context.update(reseeding=evolve(view, sent=sent))
+        .wake_by(resend_at)
+        .emit(message(member, command))
     )
 
 
-def order_for(model: Model, member: Member, now: float) -> Order | None:
-    """The present order for `member`'s executor; None if there is none, or it is carried out."""
-    reseed, to = model.record.reseed, command_fields(model, member)
+def _command_for(model: Model, member: Member, now: float) -> Order | None:
+    """Return the command that the member's executor must carry out now, if there is one."""
+    reseed, fields = model.record.reseed, command_fields(model, member)
     assert reseed is not None
     if reseed.stage is ReseedStage.MEASURING:
         token = model.progress.user_token
         return (
-            orders.TakeSnapshot(**to, user_token=token) if needs_snapshot(model, member) else None
+            orders.TakeSnapshot(**fields, user_token=token)
+            if needs_snapshot(model, member)
+            else None
         )
     if reseed.stage is ReseedStage.RELEASING:
         released = is_released(model, member)
-        return None if released else orders.Release(**to, in_force=model.record.generation)
+        return None if released else orders.Release(**fields, in_force=model.record.generation)
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
         if reseed.to_fetch is None:
-            return orders.MeasureCopy(**to)
-        return fetching(model, member, reseed.to_fetch, copy_limit(model))
+            return orders.MeasureCopy(**fields)
+        return fetch_backup_command(model, member, reseed.to_fetch, copy_timeout(model))
     if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
-        # Until there is an address, a hold asks for its report.
-        return _extending(model, member) or gate.hold_order(model, member, now)
+        # Until the download URL exists, repeat the hold, which makes the executor report.
+        return _extend_snapshot_command(model, member) or gate.hold_order(model, member, now)
     if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
         if reseed.chosen is None or seed_started(model, member):
             return None
@@ -84,10 +91,10 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
     return None if reports_state(model, member, *STOPPED) else gate.hold_order(model, member, now)
 
 
-def fetching(
+def fetch_backup_command(
     model: Model, member: Member, point: RestorePoint, seconds: float
 ) -> orders.FetchBackup | None:
-    """The order to fetch the snapshot of `point` within `seconds`; None until it has an address."""
+    """Return the command to fetch `point` within `seconds`, or None until it has a download URL."""
     if not model.restoring.url:
         return None
     return orders.FetchBackup(
@@ -101,7 +108,8 @@ def fetching(
     )
 
 
-def _extending(model: Model, member: Member) -> orders.ExtendSnapshot | None:
+def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnapshot | None:
+    """Return the command to apply the change log, or None until that has a download URL."""
     search = change_log.search_for(model, member)
     if search is None or not model.restoring.url:
         return None
@@ -112,18 +120,18 @@ def _extending(model: Model, member: Member) -> orders.ExtendSnapshot | None:
         revision=search.found.last,
         size=search.found.size,
         largest=room(model),
-        seconds=copy_limit(model),
+        seconds=copy_timeout(model),
         idle_seconds=model.settings.restore.idle,
     )
 
 
-def was_sent(model: Model, member: Member, kind: type[Order]) -> bool:
-    """Whether the last order to `member` in the present stage is of that kind."""
+def last_command_is(model: Model, member: Member, kind: type[Order]) -> bool:
+    """Return whether the last command to `member` in the current stage has the type `kind`."""
     sent = model.reseeding.sent.get(member.tasks[-1].id)
     return sent is not None and isinstance(sent.order, kind)
 
 
-def unanswered(context: Context, member: Member, limit: float) -> bool:
-    """Whether the last order to `member` has been repeated for `limit` seconds."""
+def command_timed_out(context: Context, member: Member, timeout: float) -> bool:
+    """Return whether the last command to `member` was first sent at least `timeout` seconds ago."""
     sent = context.model.reseeding.sent.get(member.tasks[-1].id)
-    return sent is not None and context.now >= sent.since + limit
+    return sent is not None and context.now >= sent.since + timeout

@@ -18,26 +18,26 @@ def watch(context: Context) -> Context:
     """
     model, now = context.model, context.now
     if not quorum_gone(model, now):
-        return quorum_is_back(stop_watching(context))
-    known = model.quorum_watch
-    if known is None or now - known.seen_at > model.settings.watch_gap:
-        known = QuorumWatch(since=now, seen_at=now)
+        return clear_quorum_loss(stop_watching(context))
+    loss = model.quorum_watch
+    if loss is None or now - loss.seen_at > model.settings.watch_gap:
+        loss = QuorumWatch(since=now, seen_at=now)
     record = model.record
     if not record.quorum_lost_at:
         lost_at = model.unix_time(writes_stopped_at(model, now)) or 1.0  # 0 would mean not lost
         context = context.update_record(
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
-    since = now if known.reached_since is None else known.reached_since
+    since = now if loss.reached_since is None else loss.reached_since
     reached_since = since if reachable_members(model) else None
-    since = now if known.majority_since is None else known.majority_since
+    since = now if loss.majority_since is None else loss.majority_since
     majority_since = since if majority_reachable(model) else None
-    known = evolve(known, seen_at=now, reached_since=reached_since, majority_since=majority_since)
-    context = context.update(quorum_watch=known)
+    loss = evolve(loss, seen_at=now, reached_since=reached_since, majority_since=majority_since)
+    context = context.update(quorum_watch=loss)
     return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
 
 
-def quorum_is_back(context: Context) -> Context:
+def clear_quorum_loss(context: Context) -> Context:
     """Clear the loss of quorum from the record."""
     record = context.model.record
     if not record.quorum_lost_at and not record.reseed_failures:
@@ -47,5 +47,5 @@ def quorum_is_back(context: Context) -> Context:
 
 
 def stop_watching(context: Context) -> Context:
-    """Forget since when quorum has been lost."""
+    """Discard the measurement of how long quorum has been lost."""
     return context if context.model.quorum_watch is None else context.update(quorum_watch=None)

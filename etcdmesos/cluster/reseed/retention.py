@@ -1,6 +1,6 @@
-"""What reseeds leave in members' sandboxes: it is listed for the operator, and later deleted.
+"""Lists the files that reseeds have left in members' sandboxes, and later deletes them.
 
-The remains of the two newest attempts always stay.
+The files of the two newest attempts are always kept.
 """
 
 from __future__ import annotations
@@ -17,32 +17,39 @@ from etcdmesos.protocol.orders import ExecutorState
 
 
 def plan_retention(context: Context) -> Context:
-    """Now and then, ask executors what they keep, or have them delete what is old."""
+    """Periodically ask the executors which files of reseeds they keep, or to delete old ones."""
     model = context.model
-    if not _tried(model.record) or model.record.reseed is not None or model.quorum_watch:
+    if (
+        not _reseed_was_attempted(model.record)
+        or model.record.reseed is not None
+        or model.quorum_watch
+    ):
         return context
     if context.now < model.ask_kept_at:
         return context.wake_by(model.ask_kept_at)
-    again = context.now + model.settings.ask_kept_again
-    asked = [_asked(model, member, context.now) for member in reachable_members(model)]
+    next_at = context.now + model.settings.ask_kept_again
+    messages = [_cleanup_message(model, member, context.now) for member in reachable_members(model)]
     return (
-        context.update(ask_kept_at=again)
-        .wake_by(again)
-        .emit(*(command for command in asked if command is not None))
+        context.update(ask_kept_at=next_at)
+        .wake_by(next_at)
+        .emit(*(command for command in messages if command is not None))
     )
 
 
-def _tried(record: Record) -> bool:
-    """Whether an attempt to reseed may have left anything."""
+def _reseed_was_attempted(record: Record) -> bool:
+    """Return whether there has been a reseed attempt, which may have left files behind."""
     return bool(record.reseeds) or record.attempted_generation > record.generation
 
 
-def _asked(model: Model, member: Member, now: float) -> SendMessage | None:
+def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | None:
+    """Return the message that makes the executor delete old files or only report, or None."""
     report = last_report(model, member)
-    before = oldest_to_keep(report.kept) if report is not None else 0
-    order = gate.discard_order(model, DeleteSetAside(member, before), now) if before else None
-    # A seed is told that it has become the cluster: until then it keeps everything needed to undo
-    # that.
-    if order is None and (report is None or report.standing is ExecutorState.SEEDED):
-        order = gate.discard_order(model, DeleteSetAside(member, 0), now)
-    return None if order is None else message(member, order)
+    oldest_kept = oldest_to_keep(report.kept) if report is not None else 0
+    command = (
+        gate.discard_order(model, DeleteSetAside(member, oldest_kept), now) if oldest_kept else None
+    )
+    # With generation 0 nothing is deleted, but the executor reports.  The command also tells a seed
+    # that it has become the cluster.  Until then, it keeps all that it needs to undo the seeding.
+    if command is None and (report is None or report.standing is ExecutorState.SEEDED):
+        command = gate.discard_order(model, DeleteSetAside(member, 0), now)
+    return None if command is None else message(member, command)

@@ -1,7 +1,7 @@
-"""Does the seed of a reseed or restore serve as a new cluster, and may it be abandoned if not?
+"""Verifies that the seed of a reseed or restore serves as a new cluster, or decides that it failed.
 
-It has to report a new cluster ID and itself as the leader, list only itself as a member, and commit
-a write.
+The seed must report a new cluster ID and itself as the leader, list only itself as a member, and
+commit a write.
 """
 
 from __future__ import annotations
@@ -28,28 +28,33 @@ from etcdmesos.protocol.member_spec import Down
 
 
 @frozen
-class Failed:
-    """The seed is abandoned."""
+class SeedFailure:
+    """The seed has failed, and the gate allows it to be discarded."""
 
     why: str
 
 
-def judge(
-    model: Model, seed: Member, since: float, limit: float, now: float
-) -> Failed | NotYet | None:
-    """What becomes of a seed that has `limit` seconds to serve; None if it is verified."""
+def check_seed(
+    model: Model, seed: Member, since: float, timeout: float, now: float
+) -> SeedFailure | NotYet | None:
+    """Return None if the seed is verified, SeedFailure if it is to be discarded, or else NotYet.
+
+    The seed has `timeout` seconds from `since` to start serving.
+    """
     if seed_started(model, seed) and not model.ended(seed) and unverified(model, seed) is None:
         return None
-    why = failure(model, seed, limit if now >= since + limit else None)
+    why = _failure_reason(model, seed, timeout if now >= since + timeout else None)
     if not why:
-        return NotYet(since + limit)
+        return NotYet(since + timeout)
     verdict = gate.permit(model, DiscardSeed(seed, since), now)
-    return NotYet(verdict.until) if isinstance(verdict, Wait) else Failed(why)
+    return NotYet(verdict.until) if isinstance(verdict, Wait) else SeedFailure(why)
 
 
-def failure(model: Model, seed: Member, exceeded: float | None) -> str:
-    """Why `seed` has failed, as the rest of a sentence; "" if it has not.  `exceeded` is its time
-    limit, if that is over."""
+def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -> str:
+    """Return why the seed has failed, as text that follows its name, or "" if it has not.
+
+    `expired_timeout` is the seed's timeout in seconds if that has passed, and otherwise None.
+    """
     if model.ended(seed):
         return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
     if why := command_failure(report_of(model, seed), orders.Seed):
@@ -59,14 +64,18 @@ def failure(model: Model, seed: Member, exceeded: float | None) -> str:
     health = model.view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:
         return "exited before it had restored the snapshot"
-    if exceeded is None:
+    if expired_timeout is None:
         return ""
-    return f"did not serve within {exceeded:g} s: {unverified(model, seed)}"
+    return f"did not serve within {expired_timeout:g} s: {unverified(model, seed)}"
 
 
 def unverified(model: Model, seed: Member) -> Reason | None:
-    """What `seed` has yet to show; None when it has shown everything."""
-    health, listing, progress = _shown(model, seed), model.membership.listing, model.progress
+    """Return the first check that the seed has not passed yet, or None if it has passed all."""
+    health, listing, progress = (
+        _new_cluster_health(model, seed),
+        model.membership.listing,
+        model.progress,
+    )
     if health is None:
         return Reason(Code.SEED_SILENT)
     if health.learner or health.leader != health.member_id:
@@ -75,14 +84,17 @@ def unverified(model: Model, seed: Member) -> Reason | None:
         return Reason(Code.SEED_LIST_UNKNOWN)
     if [(entry.id, entry.learner) for entry in listing.members] != [(health.member_id, False)]:
         return Reason(Code.SEED_LISTS_OTHERS)
-    made = progress.made_by == seed.name and progress.made_at is not None
-    if not made or progress.failing_since is not None:
+    seed_committed = progress.made_by == seed.name and progress.made_at is not None
+    if not seed_committed or progress.failing_since is not None:
         return Reason(Code.SEED_COMMITS_NOTHING, said=progress.failure)
     return None
 
 
-def _shown(model: Model, seed: Member) -> MemberHealth | None:
-    """The seed's status, if it is that of the new cluster which its executor reported."""
+def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
+    """Return the seed's latest status if that comes from the new cluster, or else None.
+
+    If the executor has reported the new cluster's ID, the status must have the same one.
+    """
     view, report = model.view(seed.name), report_of(model, seed)
     health = view.latest
     if health is None or view.failing_since is not None:
@@ -96,13 +108,14 @@ def _shown(model: Model, seed: Member) -> MemberHealth | None:
 
 def plan_verification(context: Context, seed: Member) -> Context:
     """Ask the seed for its member list, and to commit a write, as soon as it leads."""
-    health = _shown(context.model, seed)
+    health = _new_cluster_health(context.model, seed)
     if health is None or health.leader != health.member_id:
         return context
-    return _ask_for_progress(_ask_for_the_list(context, seed, health), seed)
+    return _request_test_write(_request_member_list(context, seed, health), seed)
 
 
-def _ask_for_the_list(context: Context, seed: Member, health: MemberHealth) -> Context:
+def _request_member_list(context: Context, seed: Member, health: MemberHealth) -> Context:
+    """Ask the seed for its member list, unless the new cluster's list is already known."""
     view = context.model.membership
     if view.listing is not None and view.listing.cluster_id == health.cluster_id:
         return context
@@ -111,7 +124,8 @@ def _ask_for_the_list(context: Context, seed: Member, health: MemberHealth) -> C
     return context.ask(ListMembers(client_url=seed.client_url))
 
 
-def _ask_for_progress(context: Context, seed: Member) -> Context:
+def _request_test_write(context: Context, seed: Member) -> Context:
+    """Ask the seed to commit a write, unless it has done so or a probe is in progress."""
     progress = context.model.progress
     probing = context.model.under_way(ProbeProgress)
     if probing or (progress.made_by == seed.name and progress.failing_since is None):

@@ -1,8 +1,9 @@
-"""A reseed, stage by stage: each stage is recorded first, and then its orders are sent.
+"""Begins a reseed when quorum is lost, and runs it stage by stage.
 
-Every turn looks at the whole model: the recorded stage, the executors' reports, and whether the old
-quorum is back.  So another scheduler can continue at any point.  The decisions made here are the
-events of `statecharts/reseed.yaml`.
+Each stage is saved before its commands are sent.  Every step examines the whole model: the saved
+stage, the executors' reports, and whether the old quorum is back.  Another scheduler can therefore
+resume the reseed at any point.  The decisions made here are the events of
+`statecharts/reseed.yaml`.
 """
 
 from __future__ import annotations
@@ -41,16 +42,20 @@ from etcdmesos.cluster.reseed import decisions as d
 from etcdmesos.cluster.reseed import undo
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.reseed.newer import (
-    check_backup,
-    is_reading,
+    check_newer_backup,
+    is_reading_newer_copy,
     publish_changes,
     retry_failed_reads,
-    search_log,
+    search_change_log,
 )
-from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
+from etcdmesos.cluster.reseed.orders import (
+    command_timed_out,
+    last_command_is,
+    send_executor_commands,
+)
 from etcdmesos.cluster.reseed.quorum_watch import watch
-from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
-from etcdmesos.cluster.reseed.timeouts import copy_limit, measure_limit, seed_limit
+from etcdmesos.cluster.reseed.seed import SeedFailure, check_seed, plan_verification
+from etcdmesos.cluster.reseed.timeouts import copy_timeout, measure_timeout, seed_timeout
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -58,7 +63,7 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.snapshot_download import end_loan, lend
+from etcdmesos.cluster.snapshot_download import end_loan, publish_snapshot
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
@@ -69,29 +74,34 @@ from etcdmesos.statemachine.context import SOON
 
 
 def plan_reseed(context: Context) -> Context:
-    """Go on to the next stage, or send the orders of the present one."""
-    context = _enter(context)
+    """Apply the next decision about the reseed, or else send the commands of its current stage."""
+    context = _update_stage_timer(context)
     reseed = context.model.record.reseed
     if reseed is None:
         return context
-    context = _end_the_disobedient(context, reseed)
-    due = _due(context, reseed)
-    if isinstance(due, Decision):
-        return decide(RESEED, context, due).wake_by(context.now + SOON).check_again()
-    context = context if due.until is None else context.wake_by(due.until)
+    context = _kill_unconfirmed_members(context, reseed)
+    decision = _next_decision(context, reseed)
+    if isinstance(decision, Decision):
+        return decide(RESEED, context, decision).wake_by(context.now + SOON).check_again()
+    context = context if decision.until is None else context.wake_by(decision.until)
     if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
         context = undo.plan_upload(context, reseed)
     elif reseed.stage is ReseedStage.COPYING and reseed.point is not None:
-        context = lend(context, reseed.point, _ends_at(context.model, copy_limit(context.model)))
+        context = publish_snapshot(
+            context, reseed.point, _stage_deadline(context.model, copy_timeout(context.model))
+        )
     if reseed.stage is ReseedStage.HOLDING:
-        context = check_backup(search_log(look_if_required(context, due.blocker)))
+        context = check_newer_backup(search_change_log(look_if_required(context, decision.blocker)))
     if reseed.stage is ReseedStage.EXTENDING:
         context = publish_changes(context)
-    return send_orders(_verify_the_seed(context))
+    return send_executor_commands(_verify_started_seed(context))
 
 
-def _enter(context: Context) -> Context:
-    """Measure for how long this scheduler has watched the present stage without a break."""
+def _update_stage_timer(context: Context) -> Context:
+    """Track how long this scheduler has observed the current stage without interruption.
+
+    The timer restarts when the stage changes, and after a gap in observation.
+    """
     model, now, reseed = context.model, context.now, context.model.record.reseed
     stage = (reseed.generation, reseed.stage) if reseed is not None else None
     view = model.reseeding
@@ -104,7 +114,10 @@ def _enter(context: Context) -> Context:
 
 
 def stop_timers(context: Context) -> Context:
-    """Time in which this scheduler is not connected counts towards no timeout of a stage."""
+    """Make the stage timers of a reseed or restore restart when the scheduler next plans.
+
+    Time in which the scheduler is disconnected must not count towards a stage's timeout.
+    """
     model = context.model
     if model.reseeding.stage is None and model.restoring.stage is None:
         return context
@@ -114,124 +127,135 @@ def stop_timers(context: Context) -> Context:
     )
 
 
-def _end_the_disobedient(context: Context, reseed: Reseed) -> Context:
-    """Shut down at once the executors that did not confirm that etcd is stopped."""
+def _kill_unconfirmed_members(context: Context, reseed: Reseed) -> Context:
+    """Kill at once the tasks whose executors did not confirm that etcd is stopped."""
     unconfirmed = (m for m in reachable_members(context.model) if m.name in reseed.disobedient)
     return stop_tasks(context, unconfirmed, force=True)
 
 
-def _verify_the_seed(context: Context) -> Context:
-    """Verify a seed that has started."""
+def _verify_started_seed(context: Context) -> Context:
+    """Probe the seed, if there is one and it has started."""
     seed = seed_of(context.model.record)
     started = seed is not None and seed_started(context.model, seed)
     return plan_verification(context, seed) if seed is not None and started else context
 
 
-def forget_the_released(context: Context) -> Context:
-    """Take the attempt off the record once no member is held any more."""
+def _finish_if_released(context: Context) -> Context:
+    """Remove an abandoned attempt from the record once all members are released."""
     reseed = context.model.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.RELEASING or not_released(context.model):
         return context
     return decide(RESEED, context, d.Released())
 
 
-# What is due
+# The next decision in each stage
 
 
-def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
+def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
+    """Return the next decision about the reseed, or NotYet.
+
+    The reasons to stop the attempt are checked before the rules of its current stage.
+    """
     model = context.model
     if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
-        return d.NobodyLeft()
+        return d.AllMembersExited()
     if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
         if not reseed.living and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
         # The operator's request cannot have covered data that turned up afterwards.
-        turned_up = model.turned_up_at >= model.reseeding.since
-        if (turned_up or not reseed.by_operator) and _majority_returned(model):
+        data_returned = model.turned_up_at >= model.reseeding.since
+        if (data_returned or not reseed.by_operator) and _majority_returned(model):
             return d.QuorumReturned(why="enough members have returned to form a quorum")
         if model.settings.artifacts.restorer is None:
-            return d.GivenUp(why="this scheduler cannot restore snapshots")
+            return d.Abandoned(why="this scheduler cannot restore snapshots")
         if reseed.living and not raises_revisions(model):
-            return d.GivenUp(why="this scheduler's restore tool cannot bump revisions")
-    return _DUE[reseed.stage](context, reseed)
+            return d.Abandoned(why="this scheduler's restore tool cannot bump revisions")
+    return _DECIDE_BY_STAGE[reseed.stage](context, reseed)
 
 
 def _majority_returned(model: Model) -> bool:
-    """Whether a majority is reachable that was not when the attempt began."""
-    before = model.quorum_watch
-    return before is not None and before.majority_since is None and majority_reachable(model)
+    """Return whether a majority is reachable now, but was not when the attempt began."""
+    loss = model.quorum_watch
+    return loss is not None and loss.majority_since is None and majority_reachable(model)
 
 
-def _ends_at(model: Model, limit: float) -> float:
-    """The time at which the present stage will have lasted for `limit` seconds."""
-    return model.reseeding.since + limit
+def _stage_deadline(model: Model, timeout: float) -> float:
+    """Return the time at which the current stage will have lasted `timeout` seconds."""
+    return model.reseeding.since + timeout
 
 
-def _hold_limit(model: Model) -> float:
+def _confirmation_timeout(model: Model) -> float:
+    """Return how many seconds an executor may take to confirm a command, such as a hold."""
     return model.settings.grace + model.settings.hold_patience
 
 
-def _measuring(context: Context, _: Reseed) -> Decision | NotYet:
-    """Go on to the hold once every member that answers has given a snapshot or failed to."""
-    ends_at = _ends_at(context.model, measure_limit(context.model))
+def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
+    """Move on once every member that responds has saved a snapshot, failed, or timed out."""
+    deadline = _stage_deadline(context.model, measure_timeout(context.model))
     return (
-        NotYet(ends_at)
-        if awaiting_snapshot(context.model) and context.now < ends_at
+        NotYet(deadline)
+        if awaiting_snapshot(context.model) and context.now < deadline
         else d.Measured()
     )
 
 
-def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Go on to the best candidate once all members in reach are held and a seed may start."""
-    model, limit = context.model, _hold_limit(context.model)
-    reach = reachable_members(model)
+def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
+    """Wait until all reachable members are held and a seed may start, or abandon the attempt."""
+    model, timeout = context.model, _confirmation_timeout(context.model)
+    reachable = reachable_members(model)
     running = not_held(model)
-    asked = [m for m in running if m.name not in reseed.disobedient]
-    if not all(unanswered(context, member, limit) for member in asked):
-        return NotYet()  # `send_orders` sets the timer
-    # No order arrives at all, it seems, and killing every member would end the cluster.
-    if asked and len(running) == len(reach):
-        return d.GivenUp(why="no executor confirmed that etcd is stopped")
-    if asked:
-        return d.HoldUnconfirmed(members=tuple(member.name for member in asked))
-    due = next_in_hold(model, reseed, context.now)
-    if isinstance(due, Decision):
-        return due
-    if due.until is None and is_reading(model):
+    unconfirmed = [m for m in running if m.name not in reseed.disobedient]
+    if not all(command_timed_out(context, member, timeout) for member in unconfirmed):
+        return NotYet()  # `send_executor_commands` sets the timer
+    # If no executor has confirmed, the commands probably do not arrive at all.  Killing the
+    # unconfirmed members would then stop the whole cluster.
+    if unconfirmed and len(running) == len(reachable):
+        return d.Abandoned(why="no executor confirmed that etcd is stopped")
+    if unconfirmed:
+        return d.HoldUnconfirmed(members=tuple(member.name for member in unconfirmed))
+    outcome = next_in_hold(model, reseed, context.now)
+    if isinstance(outcome, Decision):
+        return outcome
+    if outcome.until is None and is_reading_newer_copy(model):
         return NotYet()  # a download has its own timeout
-    if due.until is None and any(is_looking(model, member) for member in model.record.members):
-        return NotYet()  # the agent ends a task that does not start
-    # A living cluster is out of service for this: then there is nothing to wait for.
-    patience = 0.0 if reseed.living else reseed_timeout(model)
-    ends_at = due.until or _ends_at(model, limit + patience)
-    # Another attempt tries the newer copy again.
-    final = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
-    if context.now < ends_at and due.reason.code not in final:
-        return NotYet(ends_at, due.reason)
-    return d.GivenUp(why=f"no seed member could start: {due.reason}")
+    if outcome.until is None and any(is_looking(model, member) for member in model.record.members):
+        return NotYet()  # the agent stops a task that does not start
+    # A rollback has taken a working cluster out of service, so it does not wait any longer.
+    extra_wait = 0.0 if reseed.living else reseed_timeout(model)
+    deadline = outcome.until or _stage_deadline(model, timeout + extra_wait)
+    # Waiting does not help with these.  The next attempt tries the newer copy again.
+    abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
+    if context.now < deadline and outcome.reason.code not in abandon_at_once:
+        return NotYet(deadline, outcome.reason)
+    return d.Abandoned(why=f"no seed member could start: {outcome.reason}")
 
 
 def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
-    """Once all are held: choose the best candidate as the seed.  First its data is copied if it
-    gave no snapshot, and its snapshot is extended if the change log has more."""
-    stopped = gate.permit(model, StopOldCluster(), now)
-    if isinstance(stopped, Wait):
-        intact = stopped.reason.code is Code.MAJORITY_INTACT
-        return d.MajorityIntact(why=str(stopped.reason)) if intact else stopped
+    """Return the next step towards a seed, or what to wait for, once all members are held.
+
+    The best candidate becomes the seed.  Before that, its data is copied if it has no snapshot, and
+    its snapshot is extended if the change log has newer revisions.
+    """
+    stop_verdict = gate.permit(model, StopOldCluster(), now)
+    if isinstance(stop_verdict, Wait):
+        intact = stop_verdict.reason.code is Code.MAJORITY_INTACT
+        return d.MajorityIntact(why=str(stop_verdict.reason)) if intact else stop_verdict
     if not reachable_members(model):
-        return Wait(stopped.reason or Reason(Code.NO_SECOND_CLUSTER))
-    proven = not stopped.unproven
+        return Wait(stop_verdict.reason or Reason(Code.NO_SECOND_CLUSTER))
+    proven = not stop_verdict.unproven
     if reseed.undo_pending:
         return undo.choose_source(model, reseed, proven=proven)
     best = next(iter(candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
         only_corrupt = Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)
-        return d.GivenUp(
-            why=str(only_corrupt) if corrupt and not reseed.failures else _nobody(reseed)
+        return d.Abandoned(
+            why=str(only_corrupt)
+            if corrupt and not reseed.failures
+            else _no_candidate_reason(reseed)
         )
     if all(candidate.learner for candidate in candidates(model)) and not reseed.by_operator:
-        return d.GivenUp(why=str(only_learners_reason([best.member])))
+        return d.Abandoned(why=str(only_learners_reason([best.member])))
     if best.snapshot is not None:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
@@ -240,48 +264,59 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     return d.CopyNeeded(member=best.member.name, proven=proven)
 
 
-def _nobody(reseed: Reseed) -> str:
-    said = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
-    return f"no candidate was left ({said or 'no member could be stopped'})"
+def _no_candidate_reason(reseed: Reseed) -> str:
+    """Return the text that explains why each candidate was ruled out."""
+    failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
+    return f"no candidate was left ({failures or 'no member could be stopped'})"
 
 
-def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Choose again once the candidate has a snapshot, or rule it out if it gets none."""
+def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
+    """Wait until the candidate has a snapshot, or rule it out if it fails to get one."""
     if reseed.undo_pending:
-        return undo.next_for_source(context, reseed)
+        return undo.decide_while_saving(context, reseed)
     model, member = context.model, context.model.record.member(reseed.seed)
-    limit = copy_limit(model)
-    order = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
-    ends_at, why = _ends_at(model, limit), ""
+    timeout = copy_timeout(model)
+    command_type = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
+    deadline, why = _stage_deadline(model, timeout), ""
     if member is None or model.ended(member):
         why = "exited while its data was being copied"
     elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
         why = "became unreachable while its data was being copied"
     elif reports_state(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
-    elif said := command_failure(report_of(model, member), order):
-        why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {said}"
-    elif context.now < ends_at:
-        return NotYet(ends_at)
-    why = why or f"had no snapshot after {limit:g} s"
-    if member is not None and _last_way_to_the_log(model, reseed, member):
+    elif error := command_failure(report_of(model, member), command_type):
+        why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {error}"
+    elif context.now < deadline:
+        return NotYet(deadline)
+    why = why or f"had no snapshot after {timeout:g} s"
+    if member is not None and _was_last_chance_for_change_log(model, reseed, member):
         return d.BackupDropped(why=f"did not reach {member.name}, which {why}")
     return d.CandidateFailed(member=reseed.seed, why=why)
 
 
-def _last_way_to_the_log(model: Model, reseed: Reseed, member: Member) -> bool:
-    """Whether the backup was to replace a failed extension, and no other member can fetch it.  The
-    operator can then still accept the member's own snapshot."""
-    instead = change_log.NOT_EXTENDED in reseed.failures and bool(reseed.survivor_revision)
-    alone = [one.member for one in candidates(model)] == [member] and member in reachable_members(
-        model
+def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
+    """Return whether only `member` could fetch the backup that replaces a failed extension.
+
+    The backup is then dropped instead of the member, so that the operator can still accept the
+    member's own snapshot.
+    """
+    replaces_extension = change_log.NOT_EXTENDED in reseed.failures and bool(
+        reseed.survivor_revision
     )
-    return instead and alone and was_sent(model, member, orders.FetchBackup)
+    only_candidate = [candidate.member for candidate in candidates(model)] == [
+        member
+    ] and member in reachable_members(model)
+    return (
+        replaces_extension and only_candidate and last_command_is(model, member, orders.FetchBackup)
+    )
 
 
-def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Choose again once the candidate has extended its snapshot, or cannot.  A scheduler that has
-    taken over lets it finish, and then looks for the change log itself."""
+def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
+    """Wait until the candidate has extended its snapshot, or has failed to.
+
+    After a failover, the new scheduler lets the candidate finish, and then searches the change log
+    itself.
+    """
     model, member = context.model, context.model.record.member(reseed.seed)
     if member is None or model.ended(member):
         return d.CandidateFailed(
@@ -290,20 +325,20 @@ def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     if member not in reachable_members(model):
         return d.Extended()
     search, report = change_log.search_for(model, member), report_of(model, member)
-    idle, ends_at = (
+    idle, deadline = (
         reports_state(model, member, ExecutorState.HELD),
-        _ends_at(model, copy_limit(model)),
+        _stage_deadline(model, copy_timeout(model)),
     )
     if search is None:
-        return d.Extended() if idle or context.now >= ends_at else NotYet(ends_at)
+        return d.Extended() if idle or context.now >= deadline else NotYet(deadline)
     if report is not None and report.extended and report.extended.committed >= search.found.last:
         return d.Extended()
     why = command_failure(report, orders.ExtendSnapshot)
-    if not why and idle and unanswered(context, member, _hold_limit(model)):
+    if not why and idle and command_timed_out(context, member, _confirmation_timeout(model)):
         why = "its executor does not answer, and may be an older version"
-    if not why and context.now < ends_at:
-        return NotYet(ends_at)
-    why = why or f"it took longer than {copy_limit(model):g} s"
+    if not why and context.now < deadline:
+        return NotYet(deadline)
+    why = why or f"it took longer than {copy_timeout(model):g} s"
     why = f"could not be added to the snapshot of {member.name}: {why}"
     return d.CandidateFailed(member=change_log.NOT_EXTENDED, why=why)
 
@@ -312,44 +347,44 @@ def _has_snapshot(model: Model, member: Member) -> bool:
     return any(one.member == member and one.snapshot for one in candidates(model))
 
 
-def _seeding(context: Context, _: Reseed) -> Decision | NotYet:
-    """Finish once the new cluster is verified, or try the next candidate."""
+def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
+    """Finish the reseed once the seed is verified, or discard a seed that has failed."""
     model, seed = context.model, seed_of(context.model.record)
     assert seed is not None
-    outcome = judge(model, seed, model.reseeding.since, seed_limit(model), context.now)
-    if isinstance(outcome, Failed):
+    outcome = check_seed(model, seed, model.reseeding.since, seed_timeout(model), context.now)
+    if isinstance(outcome, SeedFailure):
         return d.SeedFailed(why=outcome.why)
     return outcome or d.SeedVerified()
 
 
-def _releasing(context: Context, _: Reseed) -> Decision | NotYet:
-    """Finish once no member is held any more; one that never confirms it is replaced as usual."""
-    model, limit = context.model, _hold_limit(context.model)
-    left, reach = not_released(model), reachable_members(model)
-    deaf = [m.name for m in left if m in reach and unanswered(context, m, limit)]
-    if len(deaf) == len(left):
+def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
+    """Finish once every member is released or has timed out.
+
+    A member that never confirms its release is later replaced as usual.
+    """
+    model, timeout = context.model, _confirmation_timeout(context.model)
+    unreleased, reachable = not_released(model), reachable_members(model)
+    timed_out = [
+        m.name for m in unreleased if m in reachable and command_timed_out(context, m, timeout)
+    ]
+    if len(timed_out) == len(unreleased):
         return d.Released()
-    return d.ReleaseUnconfirmed(members=tuple(deaf)) if deaf else NotYet()
+    return d.ReleaseUnconfirmed(members=tuple(timed_out)) if timed_out else NotYet()
 
 
-_DUE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | NotYet]] = {
-    ReseedStage.MEASURING: _measuring,
-    ReseedStage.HOLDING: _holding,
-    ReseedStage.COPYING: _copying,
-    ReseedStage.EXTENDING: _extending,
-    ReseedStage.SEEDING: _seeding,
-    ReseedStage.RELEASING: _releasing,
+_DECIDE_BY_STAGE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | NotYet]] = {
+    ReseedStage.MEASURING: _decide_in_measuring,
+    ReseedStage.HOLDING: _decide_in_holding,
+    ReseedStage.COPYING: _decide_in_copying,
+    ReseedStage.EXTENDING: _decide_in_extending,
+    ReseedStage.SEEDING: _decide_in_seeding,
+    ReseedStage.RELEASING: _decide_in_releasing,
 }
 
 
-# Notices that quorum is lost, and begins a reseed when that is allowed.
-#
-# Only the attempt is recorded here; `stages.py` carries it out.
-
-
 def watch_quorum(context: Context) -> Context:
-    """Notice that quorum is lost, and begin a reseed when that is allowed."""
-    context = watch(forget_the_released(context))
+    """Track a loss of quorum, and begin a reseed when the gate allows it."""
+    context = watch(_finish_if_released(context))
     if context.model.reseeding.stage is not None:
         context = context.update(reseeding=ReseedView())
     model = context.model
@@ -365,11 +400,11 @@ def watch_quorum(context: Context) -> Context:
 def begin(
     context: Context, why: str, *, unproven: bool, by_operator: bool = False, member: str = ""
 ) -> Context:
-    """Put an attempt on record."""
+    """Add a new reseed attempt to the record.  `plan_reseed` carries it out."""
     begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
     return decide(RESEED, context, begun).wake_by(context.now + SOON).check_again()
 
 
 def overdue(model: Model, seed: Member, now: float) -> bool:
-    """Whether only the gate keeps the seed of the reseed from being abandoned."""
-    return model.ended(seed) or now >= _ends_at(model, seed_limit(model))
+    """Return whether the seed has exited or timed out, so that only the gate still keeps it."""
+    return model.ended(seed) or now >= _stage_deadline(model, seed_timeout(model))

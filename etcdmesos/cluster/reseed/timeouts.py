@@ -8,26 +8,26 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.protocol.orders import COPIED
 
 
-def measure_limit(model: Model) -> float:
+def measure_timeout(model: Model) -> float:
     """Return how many seconds the survivors may take to save a snapshot."""
-    return model.settings.measure_limit + _longer(model)
+    return model.settings.measure_limit + _extra_seconds_for_size(model)
 
 
-def copy_limit(model: Model) -> float:
+def copy_timeout(model: Model) -> float:
     """Return how many seconds the best candidate may take to get a snapshot."""
-    return model.settings.copy_limit + _longer(model)
+    return model.settings.copy_limit + _extra_seconds_for_size(model)
 
 
-def seed_limit(model: Model) -> float:
+def seed_timeout(model: Model) -> float:
     """Return how many seconds a seed may take from the command until it serves."""
-    return model.settings.seed_limit + _longer(model)
+    return model.settings.seed_limit + _extra_seconds_for_size(model)
 
 
-def _longer(model: Model) -> float:
+def _extra_seconds_for_size(model: Model) -> float:
     """Return the extra seconds to allow for the size of the backup or the database."""
     reseed = model.record.reseed
     if reseed is not None and reseed.to_fetch is not None:
         return reseed.to_fetch.size / model.settings.restore.slowest
     reports = [report_of(model, member) for member in model.record.members]
-    saved = [report.snapshot.size for report in reports if report and report.snapshot]
-    return max(copy_seconds(model), max(saved, default=0) // COPIED)
+    snapshot_sizes = [report.snapshot.size for report in reports if report and report.snapshot]
+    return max(copy_seconds(model), max(snapshot_sizes, default=0) // COPIED)

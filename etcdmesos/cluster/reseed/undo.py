@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.quorum import configurations, has_quorum, quorum_
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, candidates
 from etcdmesos.cluster.reseed import decisions as d
-from etcdmesos.cluster.reseed.timeouts import copy_limit
+from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
@@ -33,40 +33,51 @@ def choose_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
     """Choose the member that provides the undo, once all reachable members are held."""
     held = candidates(model)
     if model.settings.backups is None:
-        return d.GivenUp(why="this scheduler has no -backup-url for the undo backup")
-    if not _meet_every_quorum(model, held):
+        return d.Abandoned(why="this scheduler has no -backup-url for the undo backup")
+    if not _overlaps_every_quorum(model, held):
         failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
         cause = failures or "too few members are left"
-        return d.GivenUp(why=f"the undo backup could not be completed ({cause})")
+        return d.Abandoned(why=f"the undo backup could not be completed ({cause})")
     for candidate in held:
-        if not candidate.member.corrupt and _data_of(candidate.member.name) not in reseed.failures:
+        if (
+            not candidate.member.corrupt
+            and _copy_failure_key(candidate.member.name) not in reseed.failures
+        ):
             return d.CopyNeeded(member=candidate.member.name, proven=proven)
     # Another attempt would fail too, and damaged data may be the reason for this rollback.
-    return d.UndoSaved(backup=reseed.before, warning=_warning(model, reseed.before))
+    return d.UndoSaved(backup=reseed.before, warning=_missing_writes_warning(model, reseed.before))
 
 
-def next_for_source(context: Context, reseed: Reseed) -> Decision | NotYet:
+def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Wait until the target has the chosen member's data, or rule that member out."""
     model = context.model
     member = model.record.member(reseed.seed)
     if member is None or member not in reachable_members(model):
         return d.CandidateFailed(member=reseed.seed, why="was lost while its data was being saved")
     source = candidate_of(model, member)
-    limit = copy_limit(model)
+    timeout = copy_timeout(model)
     if source is not None and source.snapshot is not None:
-        if backup := _backup_with(model, reseed, source.snapshot):
-            warning = "" if _has_every_write(model, reseed, source) else _warning(model, backup)
+        if backup := _backup_containing(model, reseed, source.snapshot):
+            warning = (
+                ""
+                if _has_every_write(model, reseed, source)
+                else _missing_writes_warning(model, backup)
+            )
             return d.UndoSaved(backup=backup, warning=warning)
         if model.settings.backups is not None:
-            limit += 2 * model.settings.backups.limit_of(source.snapshot.size)  # upload and verify
+            timeout += 2 * model.settings.backups.limit_of(
+                source.snapshot.size
+            )  # upload and verify
     elif failure := command_failure(report_of(model, member), MeasureCopy):
         # The member can still become the seed.
-        return d.CandidateFailed(member=_data_of(member.name), why=f"cannot be copied: {failure}")
+        return d.CandidateFailed(
+            member=_copy_failure_key(member.name), why=f"cannot be copied: {failure}"
+        )
     if failure := model.reseeding.upload_failure:
         return d.CandidateFailed(member=member.name, why=f"could not upload its data: {failure}")
-    if context.now < (ends_at := model.reseeding.since + limit):
-        return NotYet(ends_at)
-    return d.CandidateFailed(member=member.name, why=f"did not save its data within {limit:g} s")
+    if context.now < (deadline := model.reseeding.since + timeout):
+        return NotYet(deadline)
+    return d.CandidateFailed(member=member.name, why=f"did not save its data within {timeout:g} s")
 
 
 def plan_upload(context: Context, reseed: Reseed) -> Context:
@@ -83,13 +94,13 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
 
 def _log_is_committed(model: Model, source: Candidate) -> bool:
     """Return whether a quorum stored the last entry of `source` in that entry's own term."""
-    end = source.position
+    log_end = source.position
     holders = {
         member.name
         for member in model.record.members
         if (report := report_of(model, member))
-        and 0 < end.last_term == report.last_term == report.term
-        and report.last_index >= end.last_index
+        and 0 < log_end.last_term == report.last_term == report.term
+        and report.last_index >= log_end.last_index
     }
     return all(
         has_quorum(len(config & holders), len(config)) for config in configurations(model.record)
@@ -100,37 +111,44 @@ def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
     """Return whether the log of `source` is known to have every acknowledged write."""
     members = model.record.members
     held = candidates(model)
-    skipped = any(member.corrupt or _data_of(member.name) in reseed.failures for member in members)
+    skipped = any(
+        member.corrupt or _copy_failure_key(member.name) in reseed.failures for member in members
+    )
     readable = [candidate for candidate in held if candidate.position.commit_index]
     if not skipped and readable == held:
         return True  # it was the best when it was chosen, even if others have been lost since
     not_ahead = (other for other in readable if not other.position.ahead_of(source.position))
-    return _meet_every_quorum(model, not_ahead)
+    return _overlaps_every_quorum(model, not_ahead)
 
 
-def _warning(model: Model, backup: str) -> str:
+def _missing_writes_warning(model: Model, backup: str) -> str:
+    """Return the warning that the undo backup `backup` may lack the last writes."""
     manifest = copies.installation(model).by_name.get(backup)
     writes = f"writes after revision {manifest.revision}" if manifest else "the last writes"
     return f"the undo may lack {writes}, because the newest data was corrupt or could not be copied"
 
 
-def _backup_with(model: Model, reseed: Reseed, snapshot: SavedSnapshot) -> str:
+def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) -> str:
     """Return the backup that restores all of `snapshot` with `-at=end`, or "" if there is none."""
     backups = copies.installation(model).by_name
-    first = backups.get(reseed.before)
+    undo_backup = backups.get(reseed.before)
     # Without a change log, equal revisions prove too little: a change of users has no revision.
-    logged = model.settings.change_log and not model.record.suspect_logs
-    if first and logged and reach(copies.stored_log(model), first.revision) >= snapshot.revision:
-        return first.name
+    log_trusted = model.settings.change_log and not model.record.suspect_logs
+    if (
+        undo_backup
+        and log_trusted
+        and reach(copies.stored_log(model), undo_backup.revision) >= snapshot.revision
+    ):
+        return undo_backup.name
     return model.reseeding.uploaded
 
 
-def _meet_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:
+def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:
     """Return whether each acknowledged write is in the log of at least one of these members."""
     names = frozenset(candidate.member.name for candidate in held)
     return quorum_impossible(configurations(model.record), frozenset(), names)
 
 
-def _data_of(member: str) -> str:
+def _copy_failure_key(member: str) -> str:
     """Return the key in `Reseed.failures` for a member whose data cannot be copied."""
     return f"the data of {member}"

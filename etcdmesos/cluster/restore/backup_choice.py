@@ -1,4 +1,4 @@
-"""TODO."""
+"""Turns the result of a backup's check into a decision of the restore that is in progress."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from etcdmesos.cluster.state.restore import Restore, RestorePoint
 
 
 def chosen(context: Context, restore: Restore, point: RestorePoint) -> Context:
-    """`point` was read back, and is sound."""
+    """Choose the backup `point`, which has passed verification, for the restore."""
     return decide(RESTORE, context.update_record(restore=restore), d.BackupChosen(point=point))
 
 
-def unsound(context: Context, damage: e.BackupDamaged) -> Context:
-    """The backup or segment is damaged for good, or there is none."""
+def reject_backup(context: Context, damage: e.BackupDamaged) -> Context:
+    """Decide what follows when the backup or a segment is permanently damaged, or none exists."""
     why = failure_of(damage)
     if not damage.name:
         return decide(RESTORE, context, d.BackupMissing(why=why))
@@ -25,6 +25,6 @@ def unsound(context: Context, damage: e.BackupDamaged) -> Context:
     return decide(RESTORE, context, refused)
 
 
-def again(context: Context, restore: Restore, why: str) -> Context:
-    """The backup could not be checked; try again."""
+def handle_check_failure(context: Context, restore: Restore, why: str) -> Context:
+    """Count a failed attempt to check the backup.  The check is retried while attempts remain."""
     return decide(RESTORE, context.update_record(restore=restore), d.CheckFailed(why=why))

@@ -1,8 +1,11 @@
-"""TODO."""
+"""Finishes a restore: the seed becomes the cluster, in a single write of the record.
+
+This module sends no commands itself.
+"""
 
 from __future__ import annotations
 
-from etcdmesos.cluster.cutover import left_behind, succeed
+from etcdmesos.cluster.cutover import left_behind, replace_cluster
 from etcdmesos.cluster.leftovers.choice import after_restore
 from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
@@ -19,14 +22,14 @@ from etcdmesos.cluster.state.restore import (
 from etcdmesos.cluster.volumes import leave_volumes
 
 
-def flip(context: Context, restore: Restore, seed: Member) -> Context:
-    """Make the verified `seed` the cluster; the other members join it as learners."""
+def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
+    """Make the verified `seed` the cluster.  The other members later join it as learners."""
     record, view = context.model.record, context.model.view(seed.name)
     assert view.latest is not None
     assert restore.point is not None
-    history = (*record.restores, _told(context, restore, seed))[-LONGEST_HISTORY:]
+    history = (*record.restores, _history_entry(context, restore, seed))[-LONGEST_HISTORY:]
     context = with_leftovers(context, *after_restore(context.model, restore.point, context.now))
-    return succeed(
+    return replace_cluster(
         leave_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
         seed,
         restore.generation,
@@ -40,7 +43,8 @@ def flip(context: Context, restore: Restore, seed: Member) -> Context:
     ).update(restoring=RestoreView(), bootstrap=BootstrapView())
 
 
-def _told(context: Context, restore: Restore, seed: Member) -> Restored:
+def _history_entry(context: Context, restore: Restore, seed: Member) -> Restored:
+    """Return the entry for `Record.restores` that describes this successful restore."""
     record, point = context.model.record, restore.point
     assert point is not None
     return Restored(
@@ -56,13 +60,17 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
         by_operator=restore.by_operator,
         member=seed.name,
         past=left_behind(record.lost_members),
-        former=_former(context.model, point),
+        former=_former_cluster_state(context.model, point),
         unacknowledged=record.served and not restore.by_operator,
     )
 
 
-def _former(model: Model, point: RestorePoint) -> str:
-    """Whether the cluster that a new one is restored from was closed."""
+def _former_cluster_state(model: Model, point: RestorePoint) -> str:
+    """Return CLOSED or NOT_CLOSED for the cluster that the backup was taken from.
+
+    The result is "" if that cluster was this scheduler's own, or if it is not known to be closed
+    and the change log is off.
+    """
     if model.record.served:
         return ""
     if point.closed:

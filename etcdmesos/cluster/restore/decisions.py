@@ -1,4 +1,8 @@
-"""Decisions about a restore: the events of `statecharts/restore.yaml`, and what each changes."""
+"""The events, conditions and actions of `statecharts/restore.yaml`.
+
+Each event is a decision about a restore.  The actions change the model and its record, and `decide`
+then saves the new stage.  `stages.py` sends the commands of that stage.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +12,9 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import Decision, Machine, decide
 from etcdmesos.cluster.member_steps import advance
 from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
-from etcdmesos.cluster.queries.revisions import bump_beyond, highest_revision
+from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
-from etcdmesos.cluster.restore.cutover import flip
+from etcdmesos.cluster.restore.cutover import cut_over
 from etcdmesos.cluster.state.elections import Terms
 from etcdmesos.cluster.state.model import (
     Context,
@@ -34,50 +38,50 @@ from etcdmesos.statemachine.context import event_of
 
 @frozen(kw_only=True)
 class Begun(Decision):
-    """A cluster is to be made from a backup."""
+    """A restore from a backup has been requested."""
 
     source: Source
     why: str
     older: bool
-    """Whether an older backup may be used if the newest is damaged."""
+    """An older backup may be used if the newest is damaged."""
     by_operator: bool
 
 
 @frozen(kw_only=True)
 class BackupChosen(Decision):
-    """This backup was read back, and is sound."""
+    """This backup has passed verification."""
 
     point: RestorePoint
 
 
 @frozen(kw_only=True)
-class Setback(Decision):
-    """Something has failed."""
+class Failure(Decision):
+    """A step of the restore has failed."""
 
     why: str
 
 
 @frozen(kw_only=True)
-class BackupRefused(Setback):
-    """The backup is damaged for good."""
+class BackupRefused(Failure):
+    """The backup is permanently damaged."""
 
     name: str
     reason: str
 
 
 @frozen(kw_only=True)
-class BackupMissing(Setback):
+class BackupMissing(Failure):
     """There is no backup."""
 
 
 @frozen(kw_only=True)
-class CheckFailed(Setback):
+class CheckFailed(Failure):
     """The backup could not be checked."""
 
 
 @frozen(kw_only=True)
 class DataReturned(Decision):
-    """A lost member can go on from its data after all."""
+    """A lost member can restart with its data after all, or -restore-from was used before."""
 
 
 @frozen(kw_only=True)
@@ -86,67 +90,56 @@ class Cancelled(Decision):
 
 
 @frozen(kw_only=True)
-class LookNeeded(Decision):
-    """The restore needs the room of volumes on which the last look found no data."""
+class DataSearchNeeded(Decision):
+    """The restore needs the room of volumes on which the last search found no data."""
 
 
 @frozen(kw_only=True)
-class PlaceFound(Decision):
-    """There is a place for the member."""
+class PlacementFound(Decision):
+    """An agent has offered enough resources for the member."""
 
     places: tuple[Place, ...]
 
 
 @frozen(kw_only=True)
 class Fetched(Decision):
-    """The member has the backup, and has checked it."""
+    """The member has fetched and verified the backup."""
 
 
 @frozen(kw_only=True)
-class MemberFailed(Setback):
-    """The member ended, failed, or took too long."""
+class MemberFailed(Failure):
+    """The member has exited, failed, or timed out."""
 
 
 @frozen(kw_only=True)
-class MemberGone(Setback):
-    """The member has ended, or Mesos has given it up."""
+class MemberGone(Failure):
+    """The member has exited, or Mesos reports it as unreachable."""
 
 
 @frozen(kw_only=True)
 class SeedVerified(Decision):
-    """The member is the only one and the leader of a new cluster, and commits writes."""
-
-
-# Makes the restored member the cluster, in a single write of the record.  Sends nothing itself.
-
-
-# What each decision about a restore changes: the conditions and actions of
-#
-# `statecharts/restore.yaml`.
-#
-# They only change the model and its record.  `decisions.decide` records the stage.
+    """The seed is the only member and the leader of a new cluster, and commits writes."""
 
 
 # Conditions
 
 
-def older_allowed(context: Context) -> bool:
-    """The newest backup is wanted, and an older one may replace it if it is damaged."""
-    restore = _restore(context)
+def older_backup_allowed(context: Context) -> bool:
+    """Return whether the restore asks for the newest backup, but may fall back to an older one."""
+    restore = _current_restore(context)
     return restore.older and restore.source.newest
 
 
-def attempts_left(context: Context) -> bool:
-    """There may be another attempt after this one."""
-    return _restore(context).attempts + 1 < context.model.settings.restore.attempts
+def has_attempts_left(context: Context) -> bool:
+    """Return whether another attempt is allowed after the current one."""
+    return _current_restore(context).attempts + 1 < context.model.settings.restore.attempts
 
 
 # Actions
 
 
 def record_restore(context: Context) -> Context:
-    """Put the restore on record; the members of the lost cluster are kept apart until it is
-    over."""
+    """Add the restore to the record, and move the current members to `Record.lost_members`."""
     begun = event_of(context, Begun)
     if context.model.record.reseed is not None:
         context = decide(RESEED, context, ClusterRestored())
@@ -163,16 +156,19 @@ def record_restore(context: Context) -> Context:
         restore=restore,
         deferred_restore=None,
         starts_from=Origin.EMPTY,
-        lost_members=_with_their_ends(model),
+        lost_members=_members_with_task_exits(model),
         members=(),
         change=None,
         highest_revision=highest_revision(model),
     )
 
 
-def _with_their_ends(model: Model) -> tuple[Member, ...]:
-    """The members on record, each with the end of its tasks.  Some ends may not have been saved,
-    and from here on Mesos is no longer asked about these tasks."""
+def _members_with_task_exits(model: Model) -> tuple[Member, ...]:
+    """Return the record's members, with the final state of each task that is known to be dead.
+
+    Some of these states may not have been saved yet, and Mesos is not asked about these tasks once
+    the restore has begun.
+    """
     record = model.record
     for member in record.members:
         for task in member.tasks:
@@ -184,18 +180,20 @@ def _with_their_ends(model: Model) -> tuple[Member, ...]:
 def choose_backup(context: Context) -> Context:
     """Record the backup to restore."""
     point, model = event_of(context, BackupChosen).point, context.model
-    bump = bump_beyond(model, point.revision, model.record.next_generation)
+    bump = revision_bump(model, point.revision, model.record.next_generation)
     return context.update_restore(point=point, bump=bump)
 
 
 def refuse_backup(context: Context) -> Context:
     """Record that this backup is damaged, so that it is not checked again."""
     event = event_of(context, BackupRefused)
-    return context.update_restore(refused={**_restore(context).refused, event.name: event.reason})
+    return context.update_restore(
+        refused={**_current_restore(context).refused, event.name: event.reason}
+    )
 
 
-def go_back(context: Context) -> Context:
-    """Take the restore off the record, as if it had not begun."""
+def revert_restore(context: Context) -> Context:
+    """Remove the restore from the record, and make the lost members the members again."""
     context = context.update_record(
         restore=None, members=context.model.record.lost_members, lost_members=()
     )
@@ -203,30 +201,30 @@ def go_back(context: Context) -> Context:
     return context.update(tasks=tasks, restoring=RestoreView())
 
 
-def defer(context: Context) -> Context:
-    """Save the restore, so that it begins again after a look for the missing data."""
-    return context.update_record(deferred_restore=_restore(context))
+def defer_restore(context: Context) -> Context:
+    """Save the restore, so that it begins again after a search for the missing data."""
+    return context.update_record(deferred_restore=_current_restore(context))
 
 
 def launch_member(context: Context) -> Context:
     """Launch one member without data, in a new generation."""
-    places, model = event_of(context, PlaceFound).places, context.model
+    places, model = event_of(context, PlacementFound).places, context.model
     generation = model.record.next_generation
     return launch_gang(
         context.update(progress=ProgressView()),
         places,
         generation,
-        restore=evolve(_restore(context), generation=generation),
+        restore=evolve(_current_restore(context), generation=generation),
     )
 
 
-def take_over(context: Context) -> Context:
-    """Make the member the cluster."""
-    return flip(context, _restore(context), context.model.record.members[0])
+def make_seed_the_cluster(context: Context) -> Context:
+    """Make the verified seed, which is the only member, the cluster."""
+    return cut_over(context, _current_restore(context), context.model.record.members[0])
 
 
-def end_member(context: Context) -> Context:
-    """Record that the member is given up, before its task is killed (`tasks/stopping.py`)."""
+def begin_member_removal(context: Context) -> Context:
+    """Record that the failed member is being removed.  `tasks/stopping.py` then kills its task."""
     members = tuple(advance(m, "removal_begun") for m in context.model.record.members)
     agent_failures = back_off_from_failed(context.model, context.now)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
@@ -234,40 +232,44 @@ def end_member(context: Context) -> Context:
 
 
 def forget_member(context: Context) -> Context:
-    """Take the member off the record; its task is killed if it comes back."""
-    ended = [task.id for member in context.model.record.members for task in member.tasks]
+    """Remove the failed member from the record.  If its task returns, it is killed."""
+    task_ids = [task.id for member in context.model.record.members for task in member.tasks]
     context = leave_volumes(context, context.model.record.members, disposable=True)
     return context.update_record(members=()).update(
-        kills=without(context.model.kills, *ended), views={}, terms=Terms()
+        kills=without(context.model.kills, *task_ids), views={}, terms=Terms()
     )
 
 
-def count_attempt(context: Context) -> Context:
-    """Count a failed attempt."""
-    why = event_of(context, Setback).why
-    return context.update_restore(attempts=_restore(context).attempts + 1, failure=why)
+def count_failed_attempt(context: Context) -> Context:
+    """Count a failed attempt, and record why it failed."""
+    why = event_of(context, Failure).why
+    return context.update_restore(attempts=_current_restore(context).attempts + 1, failure=why)
 
 
-def choose_anew(context: Context) -> Context:
-    """Choose a backup again, after a pause."""
+def schedule_retry(context: Context) -> Context:
+    """Forget the chosen backup, and choose again after a delay that doubles with each attempt."""
     settings = context.model.settings.restore
-    wait = doubling(settings.again_first, settings.again_most, _restore(context).attempts)
-    view = evolve(context.model.restoring, again_at=context.now + wait)
+    delay = doubling(settings.again_first, settings.again_most, _current_restore(context).attempts)
+    view = evolve(context.model.restoring, again_at=context.now + delay)
     return (
         context.update(restoring=view)
         .update_restore(point=None, bump=0)
-        .wake_by(context.now + wait)
+        .wake_by(context.now + delay)
     )
 
 
-def give_up(context: Context) -> Context:
-    """Return to the state before the restore, and tell the operator; no empty cluster is
-    started."""
-    failed = evolve(_restore(context), failure=event_of(context, Setback).why, point=None, bump=0)
-    return go_back(context).update_record(restore=failed)
+def abandon_restore(context: Context) -> Context:
+    """Return to the state before the restore, but keep the failed restore in the record.
+
+    That shows the operator why it failed, and prevents the bootstrap of an empty cluster.
+    """
+    failed = evolve(
+        _current_restore(context), failure=event_of(context, Failure).why, point=None, bump=0
+    )
+    return revert_restore(context).update_record(restore=failed)
 
 
-def _restore(context: Context) -> Restore:
+def _current_restore(context: Context) -> Restore:
     restore = context.model.record.restore
     assert restore is not None
     return restore
@@ -275,22 +277,24 @@ def _restore(context: Context) -> Restore:
 
 RESTORE: Machine[Context] = Machine(
     "restore",
-    conditions={condition.__name__: condition for condition in (older_allowed, attempts_left)},
+    conditions={
+        condition.__name__: condition for condition in (older_backup_allowed, has_attempts_left)
+    },
     actions={
         action.__name__: action
         for action in (
             record_restore,
             choose_backup,
             refuse_backup,
-            go_back,
-            defer,
+            revert_restore,
+            defer_restore,
             launch_member,
-            take_over,
-            end_member,
+            make_seed_the_cluster,
+            begin_member_removal,
             forget_member,
-            count_attempt,
-            choose_anew,
-            give_up,
+            count_failed_attempt,
+            schedule_retry,
+            abandon_restore,
         )
     },
 )

@@ -1,11 +1,14 @@
-"""TODO."""
+"""Chooses and sends the commands to the executor of the member that restores the backup.
+
+Mesos delivers a message at most once, so a command is repeated until a report confirms it.
+"""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from etcdmesos.cluster.queries.recovery_attempt import report_of
-from etcdmesos.cluster.reseed.orders import fetching
+from etcdmesos.cluster.reseed.orders import fetch_backup_command
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
@@ -14,8 +17,8 @@ from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import Order
 
 
-def fetched(model: Model, member: Member, restore: Restore) -> bool:
-    """Whether the member has fetched and checked the snapshot to restore."""
+def has_fetched_backup(model: Model, member: Member, restore: Restore) -> bool:
+    """Return whether the member has fetched and verified the snapshot to restore."""
     report, point = report_of(model, member), restore.point
     return (
         report is not None
@@ -25,22 +28,27 @@ def fetched(model: Model, member: Member, restore: Restore) -> bool:
     )
 
 
-def send_order(context: Context, member: Member, restore: Restore, ends_at: float) -> Context:
-    """Send the member its order, if that is due; it has to be carried out by `ends_at`."""
+def send_executor_command(
+    context: Context, member: Member, restore: Restore, deadline: float
+) -> Context:
+    """Send or repeat the member's command when that is due.  It must be done by `deadline`."""
     view = context.model.restoring
-    order = _order(context, member, restore, ends_at)
-    if order is None:
+    command = _command_for(context, member, restore, deadline)
+    if command is None:
         return context
     if context.now < view.order_at:
         return context.wake_by(view.order_at)
-    again = context.now + context.model.settings.order_again
-    told = context.update(restoring=evolve(view, order_at=again)).wake_by(again)
-    return told.emit(message(member, order))
+    resend_at = context.now + context.model.settings.order_again
+    updated = context.update(restoring=evolve(view, order_at=resend_at)).wake_by(resend_at)
+    return updated.emit(message(member, command))
 
 
-def _order(context: Context, member: Member, restore: Restore, ends_at: float) -> Order | None:
+def _command_for(
+    context: Context, member: Member, restore: Restore, deadline: float
+) -> Order | None:
+    """Return the command to fetch the backup or to restore it, or None if it must wait."""
     model, point = context.model, restore.point
     assert point is not None
     if restore.stage is RestoreStage.FETCHING:
-        return fetching(model, member, point, ends_at - context.now)
+        return fetch_backup_command(model, member, point, deadline - context.now)
     return gate.seed_order(model, member, point.sha256, restore.bump, context.now)

@@ -1,7 +1,8 @@
-"""A restore, stage by stage: each stage is recorded first, and then its commands are sent.
+"""Runs a restore stage by stage.
 
-Every turn looks at the whole model, so another scheduler can continue at any point.  The decisions
-made here are the events of `statecharts/restore.yaml`.
+Each stage is saved before its commands are sent.  Every step examines the whole model, so another
+scheduler can resume the restore at any point.  The decisions made here are the events of
+`statecharts/restore.yaml`.
 """
 
 from __future__ import annotations
@@ -19,17 +20,17 @@ from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.new_cluster import earlier_claims, new_cluster_blocker
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
-from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
+from etcdmesos.cluster.reseed.seed import SeedFailure, check_seed, plan_verification
 from etcdmesos.cluster.reseed.stages import plan_reseed
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE
-from etcdmesos.cluster.restore.orders import fetched, send_order
+from etcdmesos.cluster.restore.orders import has_fetched_backup, send_executor_command
 from etcdmesos.cluster.restore.permission import (
     expected_backup,
     origin_wanted,
 )
 from etcdmesos.cluster.safety.origin import blocking_timelines, unchecked_flag_blocker
-from etcdmesos.cluster.snapshot_download import awaits_answer, end_loan, lend, room
+from etcdmesos.cluster.snapshot_download import awaits_answer, end_loan, publish_snapshot, room
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Origin
@@ -38,53 +39,61 @@ from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import SOON
 
-# The orders to the executor of the one member that is restored, and when they are sent again.
-#
-# Mesos delivers a message at most once, so an order is repeated until a report answers it.
-
 
 def plan_restore(context: Context) -> Context:
-    """Go on to the next stage, or carry out the present one."""
+    """Apply the next decision about the restore, or else send the commands of its current stage."""
     reseed = context.model.record.reseed
     if reseed is not None and reseed.is_rollback:
         return plan_reseed(context)
-    context = _enter(context)
+    context = _update_stage_timer(context)
     restore = context.model.record.restore
     if restore is None or restore.stage is RestoreStage.FAILED:
         return context
-    if restore.stage in _BEFORE_THE_MEMBER and restore_blocker(context.model):
-        return context  # another scheduler may be able to
-    if restore.stage in _BEFORE_THE_MEMBER and blocking_timelines(context.model):
+    if restore.stage in _STAGES_BEFORE_LAUNCH and restore_blocker(context.model):
+        return context  # keep the restore, because another scheduler may be able to run it
+    if restore.stage in _STAGES_BEFORE_LAUNCH and blocking_timelines(context.model):
         # The target has answered late, and shows that -restore-from was used before.
         context = decide(RESTORE, context, d.DataReturned())
         return context.update_record(starts_from=Origin.BACKUP).check_again()
-    due = d.DataReturned() if _data_returned(context) else _DUE[restore.stage](context, restore)
-    if isinstance(due, NotYet):
-        context = context if due.until is None else context.wake_by(due.until)
-        return _carry_out(context, restore)
-    context = decide(RESTORE, context, due)
-    if isinstance(due, d.MemberFailed) and nobody_vouched_for(context.model):
-        context = decide(RESTORE, context, d.MemberGone(why=due.why))
+    decision = (
+        d.DataReturned()
+        if _data_returned(context)
+        else _DECIDE_BY_STAGE[restore.stage](context, restore)
+    )
+    if isinstance(decision, NotYet):
+        context = context if decision.until is None else context.wake_by(decision.until)
+        return _send_stage_commands(context, restore)
+    context = decide(RESTORE, context, decision)
+    if isinstance(decision, d.MemberFailed) and nobody_vouched_for(context.model):
+        context = decide(RESTORE, context, d.MemberGone(why=decision.why))
     return context.wake_by(context.now + SOON).check_again()
 
 
-_BEFORE_THE_MEMBER = (RestoreStage.CHOOSING, RestoreStage.LAUNCHING)
+_STAGES_BEFORE_LAUNCH = (RestoreStage.CHOOSING, RestoreStage.LAUNCHING)
 
 
 def _data_returned(context: Context) -> bool:
-    """Whether a task has returned, or a lost member can be restarted on its data for the first
-    time.  It may have more than any backup; but what the operator ordered is carried out."""
+    """Return whether an automatic restore must stop because a lost member's data may be back.
+
+    That is so if an unknown task is running, or if a lost member can be restarted on its data for
+    the first time.  Such data may be newer than any backup.  A restore that the operator requested
+    continues, and so does one that has launched its member.
+    """
     model, restore = context.model, context.model.record.restore
-    if restore is None or restore.by_operator or restore.stage not in _BEFORE_THE_MEMBER:
+    if restore is None or restore.by_operator or restore.stage not in _STAGES_BEFORE_LAUNCH:
         return False
     if model.record.served and model.strays():
         return True  # the gate finds out what they hold
-    found = next_restart(evolve(d.go_back(context).model, phase="lost"), context.now)
-    return found is not None and found.member.name not in model.restarts
+    restart = next_restart(evolve(d.revert_restore(context).model, phase="lost"), context.now)
+    return restart is not None and restart.member.name not in model.restarts
 
 
-def _enter(context: Context) -> Context:
-    """Measure for how long this scheduler has watched the present stage without a break."""
+def _update_stage_timer(context: Context) -> Context:
+    """Track how long this scheduler has observed the current stage without interruption.
+
+    When the stage changes, and after a gap in observation, the timer restarts and the download URL
+    is revoked.
+    """
     model, now, restore = context.model, context.now, context.model.record.restore
     stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
     view = model.restoring
@@ -96,29 +105,41 @@ def _enter(context: Context) -> Context:
     return context.wake_by(now + model.settings.watch_gap / 2)
 
 
-# What is due
+# The next decision in each stage
 
 
-def _choosing(context: Context, _: Restore) -> Decision | NotYet:
-    """`chosen`, `unsound` or `again` decide, once the answer arrives."""
-    busy, again_at = awaits_answer(context.model), context.model.restoring.again_at
-    return NotYet() if busy or context.now >= again_at else NotYet(again_at)
+def _decide_in_choosing(context: Context, _: Restore) -> Decision | NotYet:
+    """Wait for the backup's check, or for the time to retry it.
+
+    This never returns a decision: `backup_choice.py` makes that when the result arrives.
+    """
+    busy, retry_at = awaits_answer(context.model), context.model.restoring.again_at
+    return NotYet() if busy or context.now >= retry_at else NotYet(retry_at)
 
 
-def _launching(context: Context, restore: Restore) -> Decision | NotYet:
+def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYet:
     """Launch one member without data, as soon as there is room for it."""
     model, now = context.model, context.now
     # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
-    reported = model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
-    if now < (at := max(model.restoring.again_at, reported)):
-        return NotYet(at)
+    reconciled_at = (
+        model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
+    )
+    if now < (launch_at := max(model.restoring.again_at, reconciled_at)):
+        return NotYet(launch_at)
     blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
     places = () if blocker else places_for(model, usable(model, now), 1, now)
-    return d.PlaceFound(places=places) if places else _without_room(model, restore, now)
+    return (
+        d.PlacementFound(places=places)
+        if places
+        else _decide_without_placement(model, restore, now)
+    )
 
 
-def _without_room(model: Model, restore: Restore, now: float) -> Decision | NotYet:
-    """Go back to the lost members if their volumes take the room, because these may have data."""
+def _decide_without_placement(model: Model, restore: Restore, now: float) -> Decision | NotYet:
+    """Wait for an offer, or return to the lost members if their volumes take up the room.
+
+    Those volumes may have data, so they are not destroyed before they have been searched again.
+    """
     blocking = blocking_placement(model, now)
     if not any(member.name in blocking for member in model.record.lost_members):
         return NotYet()
@@ -128,102 +149,104 @@ def _without_room(model: Model, restore: Restore, now: float) -> Decision | NotY
         return NotYet(full_at)
     if returned_data(model, now):
         return NotYet() if restore.by_operator else d.DataReturned()
-    return d.LookNeeded()
+    return d.DataSearchNeeded()
 
 
-def _fetching(context: Context, restore: Restore) -> Decision | NotYet:
-    """NotYet until the member has the snapshot."""
+def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet:
+    """Wait until the member has fetched the snapshot, or decide that it has failed."""
     model, member = context.model, context.model.record.members[0]
     if model.ended(member):
-        return d.MemberFailed(why=_end_of(model, member))
+        return d.MemberFailed(why=_describe_exit(model, member))
     if why := command_failure(report_of(model, member), orders.FetchBackup):
         return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
-    if fetched(model, member, restore):
+    if has_fetched_backup(model, member, restore):
         return d.Fetched()
     if member not in reachable_members(model):
-        limit = model.settings.bootstrap_limit
-        starts_by = model.restoring.since + limit
-        if context.now < starts_by:
-            return NotYet(starts_by)
-        return d.MemberFailed(why=f"{member.name} did not start within {limit:g} s")
-    ends_at = _ends_at(model, restore)
-    if context.now < ends_at:
-        return NotYet(ends_at)
-    said = f": {model.restoring.failure}" if model.restoring.failure else ""
-    return d.MemberFailed(why=f"{member.name} did not fetch the backup in time{said}")
+        start_timeout = model.settings.bootstrap_limit
+        start_deadline = model.restoring.since + start_timeout
+        if context.now < start_deadline:
+            return NotYet(start_deadline)
+        return d.MemberFailed(why=f"{member.name} did not start within {start_timeout:g} s")
+    deadline = _stage_deadline(model, restore)
+    if context.now < deadline:
+        return NotYet(deadline)
+    detail = f": {model.restoring.failure}" if model.restoring.failure else ""
+    return d.MemberFailed(why=f"{member.name} did not fetch the backup in time{detail}")
 
 
-def _seeding(context: Context, restore: Restore) -> Decision | NotYet:
-    """Finish once the new cluster is verified."""
+def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
+    """Finish the restore once the seed is verified, or decide that the seed has failed."""
     model, seed = context.model, context.model.record.members[0]
-    outcome = judge(model, seed, model.restoring.since, _limit(model, restore), context.now)
-    if isinstance(outcome, Failed):
+    outcome = check_seed(
+        model, seed, model.restoring.since, _stage_timeout(model, restore), context.now
+    )
+    if isinstance(outcome, SeedFailure):
         return d.MemberFailed(why=f"{seed.name} on {seed.hostname} {outcome.why}")
     return outcome or d.SeedVerified()
 
 
-def _ending(context: Context, restore: Restore) -> Decision | NotYet:
-    """NotYet until the member has ended, or Mesos has given it up."""
+def _decide_in_ending(context: Context, restore: Restore) -> Decision | NotYet:
+    """Wait until the failed member has exited, or Mesos reports it as unreachable."""
     return d.MemberGone(why=restore.failure) if nobody_vouched_for(context.model) else NotYet()
 
 
-_DUE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | NotYet]] = {
-    RestoreStage.CHOOSING: _choosing,
-    RestoreStage.LAUNCHING: _launching,
-    RestoreStage.FETCHING: _fetching,
-    RestoreStage.SEEDING: _seeding,
-    RestoreStage.ENDING: _ending,
+_DECIDE_BY_STAGE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | NotYet]] = {
+    RestoreStage.CHOOSING: _decide_in_choosing,
+    RestoreStage.LAUNCHING: _decide_in_launching,
+    RestoreStage.FETCHING: _decide_in_fetching,
+    RestoreStage.SEEDING: _decide_in_seeding,
+    RestoreStage.ENDING: _decide_in_ending,
 }
 
 
-def _limit(model: Model, restore: Restore) -> float:
-    """How long it may take to fetch the backup or, in the next stage, to restore it."""
+def _stage_timeout(model: Model, restore: Restore) -> float:
+    """Return how many seconds the member may take to fetch the backup, or to restore it."""
     settings = model.settings.restore
     assert restore.point is not None
     return settings.limit + restore.point.size / settings.slowest
 
 
-def _ends_at(model: Model, restore: Restore) -> float:
-    return model.restoring.since + _limit(model, restore)
+def _stage_deadline(model: Model, restore: Restore) -> float:
+    return model.restoring.since + _stage_timeout(model, restore)
 
 
-def _end_of(model: Model, member: Member) -> str:
+def _describe_exit(model: Model, member: Member) -> str:
     status = model.tasks[member.tasks[-1].id]
     return f"{member.name} on {member.hostname} exited: {status.summary}"
 
 
-# What is asked for meanwhile
+# The commands of each stage
 
 
-def _carry_out(context: Context, restore: Restore) -> Context:
-    """Send the commands and orders of the present stage."""
+def _send_stage_commands(context: Context, restore: Restore) -> Context:
+    """Send the commands of the current stage to the adapters and to the member's executor."""
     if restore.stage is RestoreStage.CHOOSING:
-        return _check_backup(context, restore)
+        return _request_backup_check(context, restore)
     if restore.stage is RestoreStage.LAUNCHING and not context.model.record.served:
-        return _note_earlier_volumes(context)
+        return _remember_earlier_volumes(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
-    member, ends_at = context.model.record.members[0], _ends_at(context.model, restore)
+    member, deadline = context.model.record.members[0], _stage_deadline(context.model, restore)
     if restore.stage is RestoreStage.SEEDING and seed_started(context.model, member):
         return plan_verification(context, member)
     if restore.stage is RestoreStage.FETCHING:
         if member not in reachable_members(context.model):
             return context
         assert restore.point is not None
-        context = lend(context, restore.point, ends_at)
-    return send_order(context, member, restore, ends_at)
+        context = publish_snapshot(context, restore.point, deadline)
+    return send_executor_command(context, member, restore, deadline)
 
 
-def _note_earlier_volumes(context: Context) -> Context:
-    """Note the offered volumes from which the record of this cluster could be rebuilt."""
+def _remember_earlier_volumes(context: Context) -> Context:
+    """Remember whose volumes are offered, if this cluster's record could be rebuilt from them."""
     model, view = context.model, context.model.restoring
     resources = (resource for held in model.offers.values() for resource in held.offer.resources)
     names = {claim.member for claim in earlier_claims(model, filter(volume_id, resources))}
     return context.update(restoring=evolve(view, earlier_members=view.earlier_members | names))
 
 
-def _check_backup(context: Context, restore: Restore) -> Context:
-    """Have the backup found and checked."""
+def _request_backup_check(context: Context, restore: Restore) -> Context:
+    """Ask the adapter to find and verify the backup, unless it is busy or a retry is not due."""
     view = context.model.restoring
     if awaits_answer(context.model) or context.now < view.again_at:
         return context
@@ -237,21 +260,8 @@ def _check_backup(context: Context, restore: Restore) -> Context:
             suspect_logs=context.model.record.suspect_logs,
             seconds=context.model.settings.restore.check_limit,
             room=room(context.model),
-            # It doubles the time to recover, so it is done only if there is another choice.
+            # A trial starts a scratch etcd on the backup, which doubles the time to recover.  That
+            # is worthwhile only if an older backup could be used instead.
             trial=Trial.IF_POSSIBLE if restore.older and restore.source.newest else Trial.NONE,
         )
     )
-
-
-# What is heard of the backup
-
-
-# When a restore begins: it is put on record before anything is asked of anybody.
-#
-# A new cluster is restored if it was started with -restore-from; a lost one if the operator asks
-# for it, or has set -restore-policy=auto.
-
-
-# Takes in answers about the backup to restore, and the operator's request for a restore.
-#
-# An answer that arrives after its stage is over is ignored.

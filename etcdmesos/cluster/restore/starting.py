@@ -1,4 +1,8 @@
-"""TODO."""
+"""Begins a restore, by adding it to the record before any command is sent.
+
+A new cluster is restored if it was started with -restore-from.  A lost cluster is restored if the
+operator requests that, or has set -restore-policy=auto.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +26,13 @@ from etcdmesos.statemachine.context import SOON
 def begin(
     context: Context, source: Source, why: str, *, older: bool, by_operator: bool = False
 ) -> Context:
-    """Put a restore on record."""
+    """Add a new restore to the record.  `plan_restore` carries it out."""
     begun = Begun(source=source, why=why, older=older, by_operator=by_operator)
     return decide(RESTORE, context, begun).wake_by(context.now + SOON).check_again()
 
 
 def restore_if_new(context: Context) -> Context:
-    """Restore a new cluster that was started with -restore-from; it is tried only once."""
+    """Begin to restore a new cluster that was started with -restore-from.  This is tried once."""
     settings = context.model.settings.restore
     if settings.source is None or not awaits_flag(context.model):
         return context
@@ -48,13 +52,13 @@ def restore_if_lost(context: Context) -> Context:
         context = look_if_required(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
-        return _resume(context, deferred)
+        return _resume_deferred(context, deferred)
     older = context.model.settings.restore.older
     return begin(context, Source(), "-restore-policy=auto is set", older=older)
 
 
-def _resume(context: Context, restore: Restore) -> Context:
-    """Begin a deferred restore.  If it lacked room, give up the volumes that are still empty."""
+def _resume_deferred(context: Context, restore: Restore) -> Context:
+    """Begin a deferred restore.  If it lacked room, release the volumes that are still empty."""
     context = begin(
         context, restore.source, restore.why, older=restore.older, by_operator=restore.by_operator
     )

@@ -1,4 +1,4 @@
-"""Would a restore change who has access to etcd?  Judged by the manifests of the backups."""
+"""Warns if a restore would change who has access to etcd, judging by the backups' manifests."""
 
 from __future__ import annotations
 
@@ -10,39 +10,47 @@ from etcdmesos.cluster.queries.copies import backups, current_backups
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.users import Users
 
-_UNKNOWN = Users(0, None)
+_UNKNOWN_USERS = Users(0, None)
 
 
 def present_users(model: Model) -> Users:
-    """As they were last seen."""
+    """Return etcd's users as last seen in the change log, or else in the newest backup with any."""
     tail = model.follower.tail
-    saved = (backup.users for backup in current_backups(model))
-    return (tail.users if tail else None) or next(saved, None) or _UNKNOWN
+    users_in_backups = (backup.users for backup in current_backups(model))
+    return (tail.users if tail else None) or next(users_in_backups, None) or _UNKNOWN_USERS
 
 
 def users_warning(model: Model, source: Source, backup: Manifest | None) -> str:
-    """`backup` is the one that `source` means, if that is known."""
+    """Return a warning if restoring `source` may change etcd's users, or "".
+
+    `backup` is the backup that `source` names, if that is known.
+    """
     candidates = [] if backup is None else [backup]
     if source.at not in (None, END) and not (source.path or source.folder):
-        candidates = _around(model, source)
-    restored = [_users_in(model, candidate) for candidate in candidates] or [_UNKNOWN]
+        candidates = _backups_around_moment(model, source)
+    restored = [_users_in(model, candidate) for candidate in candidates] or [_UNKNOWN_USERS]
     warnings = (access_warning(users, present_users(model)) for users in restored)
     return next(filter(None, warnings), "")
 
 
-def _around(model: Model, source: Source) -> list[Manifest]:
-    """The backups before and after the moment.  Each change of users leads to a backup, so the
-    moment has the users of one of them."""
-    at, later = source.at, list[Manifest]()
-    assert at is not None
+def _backups_around_moment(model: Model, source: Source) -> list[Manifest]:
+    """Return the last backup before the moment of `source` and the first after it, if they exist.
+
+    Each change of users triggers a backup, so one of the two has the users of that moment.
+    """
+    moment, later = source.at, list[Manifest]()
+    assert moment is not None
     for backup in backups(model):
-        if backup.revision < at.revision if at.revision else backup.taken_at <= at.time:
+        if backup.revision < moment.revision if moment.revision else backup.taken_at <= moment.time:
             return [backup, *later]
         later = [backup]
     return later
 
 
 def _users_in(model: Model, backup: Manifest) -> Users:
-    """The same auth revision may mean other users in a cluster from before a restore."""
-    users = backup.users or _UNKNOWN
+    """Return the users in `backup`, without their auth revision if it is from another cluster.
+
+    In a cluster from before a restore, the same auth revision may stand for other users.
+    """
+    users = backup.users or _UNKNOWN_USERS
     return users if backup.cluster_id == model.record.cluster_id else users._replace(revision=0)
