@@ -37,7 +37,8 @@ def replace_cluster(
     `record_changes` are other fields of the record to change in the same write.
     """
     model = context.model
-    view, report = model.view(seed.name), last_report(model, seed)
+    view = model.view(seed.name)
+    report = last_report(model, seed)
     assert view.latest is not None
     member = evolve(
         advance(seed, "seeded"),

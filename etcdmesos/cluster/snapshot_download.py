@@ -46,6 +46,5 @@ def end_loan(context: Context) -> Context:
     """Revoke the download URL, if there is one."""
     if not context.model.restoring.url:
         return context
-    return context.update(restoring=evolve(context.model.restoring, url="")).emit(
-        UnpublishSnapshot()
-    )
+    view = evolve(context.model.restoring, url="")
+    return context.update(restoring=view).emit(UnpublishSnapshot())

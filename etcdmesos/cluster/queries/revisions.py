@@ -73,7 +73,8 @@ def _highest_before_record(model: Model) -> int:
 
     A damaged snapshot counts too, because clients have seen its revisions.
     """
-    catalogue, owners = model.backups.catalogue, ("", model.settings.framework_name)
+    catalogue = model.backups.catalogue
+    owners = ("", model.settings.framework_name)
     if model.record.served or catalogue is None:
         return 0
     return max(

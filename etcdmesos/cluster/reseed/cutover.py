@@ -21,7 +21,8 @@ from etcdmesos.etcd.raft_log import committed_revision
 def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
     model = context.model
-    record, view = model.record, model.view(seed.name)
+    record = model.record
+    view = model.view(seed.name)
     assert view.latest is not None
     history: dict[str, Any] = {
         "reseeds": (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))[
@@ -36,10 +37,11 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     # their agents may have no room for a second volume.
     keep_seconds = 0.0 if reseed.living else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
+    context = with_leftovers(
+        dismiss(context, others, keep=keep_seconds), *after_reseed(model, reseed, context.now)
+    )
     return replace_cluster(
-        with_leftovers(
-            dismiss(context, others, keep=keep_seconds), *after_reseed(model, reseed, context.now)
-        ),
+        context,
         seed,
         reseed.generation,
         highest_revision=max(record.highest_revision, view.latest.revision),

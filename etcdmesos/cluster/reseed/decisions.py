@@ -193,7 +193,8 @@ class ClusterRestored(Decision):
 
 def record_attempt(context: Context) -> Context:
     """Add a new attempt to the record, before any command is sent to an executor."""
-    begun, model = event_of(context, Begun), context.model
+    begun = event_of(context, Begun)
+    model = context.model
     generation = model.record.next_generation
     reseed = Reseed(
         generation=generation,
@@ -231,7 +232,8 @@ def record_operator_request(context: Context) -> Context:
 
 def rule_out_unconfirmed(context: Context) -> Context:
     """Rule out the members whose etcd may still vote.  `stages.py` then kills their tasks."""
-    reseed, names = _current_reseed(context), event_of(context, HoldUnconfirmed).members
+    reseed = _current_reseed(context)
+    names = event_of(context, HoldUnconfirmed).members
     return context.update_reseed(
         failures={
             **reseed.failures,
@@ -266,14 +268,16 @@ def record_undo(context: Context) -> Context:
 
 def choose_backup(context: Context) -> Context:
     """Have the seed restore the backup instead of its own data."""
-    point, best = event_of(context, BackupPreferred).point, candidates(context.model)[0]
+    point = event_of(context, BackupPreferred).point
+    best = candidates(context.model)[0]
     survivor_revision = best.own_revision if point.moment is not None else 0
     return context.update_reseed(point=point, survivor_revision=survivor_revision)
 
 
 def drop_backup(context: Context) -> Context:
     """Forget the backup, so that all copies are compared again."""
-    why, failures = event_of(context, BackupDropped).why, _current_reseed(context).failures
+    why = event_of(context, BackupDropped).why
+    failures = _current_reseed(context).failures
     failures = {**failures, change_log.NOT_RESTORED: why} if why else failures
     return context.update_reseed(point=None, survivor_revision=0, seed="", failures=failures)
 
@@ -292,7 +296,9 @@ def choose_seed(context: Context) -> Context:
     """Record the seed and its snapshot.  A survivor's snapshot is also uploaded as a backup."""
     event = event_of(context, SeedChosen)
     context = _record_change_log_result(context, event.candidate)
-    model, best, snapshot = context.model, event.candidate, event.candidate.snapshot
+    model = context.model
+    best = event.candidate
+    snapshot = event.candidate.snapshot
     assert snapshot is not None
     chosen = Chosen(
         sha256=snapshot.sha256,
@@ -313,7 +319,8 @@ def choose_seed(context: Context) -> Context:
 
 def _record_change_log_result(context: Context, best: Candidate) -> Context:
     """Save what the change log adds to the seed, and what it cannot add."""
-    model, reseed = context.model, _current_reseed(context)
+    model = context.model
+    reseed = _current_reseed(context)
     assert best.snapshot is not None
     if reseed.living:
         return context
@@ -330,7 +337,10 @@ def _revision_before_extension(model: Model, best: Candidate) -> int:
     original, extended = (report.snapshot, report.extended) if report else (None, None)
     if original is None or extended is None or extended.revision == original.revision:
         return 0
-    return original.revision if extended.revision > original.revision else original.committed
+    if extended.revision > original.revision:
+        return original.revision
+    # The change log has replaced the snapshot's uncommitted revisions with fewer committed ones.
+    return original.committed
 
 
 def make_seed_the_cluster(context: Context) -> Context:
@@ -343,7 +353,8 @@ def make_seed_the_cluster(context: Context) -> Context:
 
 def discard_failed_seed(context: Context) -> Context:
     """Rule out the seed that failed, and prepare to try again in a new generation."""
-    reseed, why = _current_reseed(context), event_of(context, SeedFailed).why
+    reseed = _current_reseed(context)
+    why = event_of(context, SeedFailed).why
     failure = {reseed.seed: why}
     if reseed.member and reseed.survivor_revision:
         # The operator chose this member, so no other one will be tried.  Blame the change log
@@ -370,7 +381,8 @@ def release_members(context: Context) -> Context:
 
     The command has a new generation, so that executors ignore older commands that arrive late.
     """
-    why, point = event_of(context, ReleaseNeeded).why, _current_reseed(context).point
+    why = event_of(context, ReleaseNeeded).why
+    point = _current_reseed(context).point
     if point is not None and _current_reseed(context).living:
         failed_rollback = Rollback(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(rollback=failed_rollback)

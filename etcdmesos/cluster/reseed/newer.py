@@ -57,7 +57,8 @@ def is_reading_newer_copy(model: Model) -> bool:
 
 def retry_failed_reads(context: Context) -> Context:
     """Between attempts, check whether an unreadable backup or change log can be read again."""
-    model, search = context.model, change_log.failed_search(context.model)
+    model = context.model
+    search = change_log.failed_search(context.model)
     if model.unread_backup is not None:
         context = _request_backup_check(context, model.unread_backup.source)
     return context if search is None else _search_backup_target(context, search.found.after)
@@ -75,7 +76,8 @@ def search_change_log(context: Context) -> Context:
     best = _best_candidate(model)
     if best is None or not change_log.applies(model, best.member):
         return context
-    search, cluster_id = change_log.search_for(model, best.member), model.record.cluster_id
+    search = change_log.search_for(model, best.member)
+    cluster_id = model.record.cluster_id
     if search is None:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
     if change_log.is_complete(model, search):
@@ -85,7 +87,8 @@ def search_change_log(context: Context) -> Context:
 
 def _search_backup_target(context: Context, after: int) -> Context:
     """Search the change log at the backup target for the revisions after `after`."""
-    cluster_id, suspect_logs = context.model.record.cluster_id, context.model.record.suspect_logs
+    cluster_id = context.model.record.cluster_id
+    suspect_logs = context.model.record.suspect_logs
     newest_backup = notes_of(context.model.record).newest_backup
     return context.ask(
         c.FindStoredChanges(
@@ -100,10 +103,12 @@ def take_changes_found(context: Context) -> Context:
     A result that arrives while a snapshot is being extended is dropped.  The search is repeated
     afterwards.
     """
-    event, model = event_of(context, e.ChangesFound), context.model
+    event = event_of(context, e.ChangesFound)
+    model = context.model
     if event.found.stored and change_log.failed_search(model) is not None:
         return context.update(log_search=None)
-    best, record = _best_candidate(model), model.record
+    best = _best_candidate(model)
+    record = model.record
     if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
         return context
     assert record.reseed is not None
@@ -122,7 +127,8 @@ def take_search_failure(context: Context, _command: c.Command) -> Context:
 
 def publish_changes(context: Context) -> Context:
     """Request the URL from which the candidate downloads the revisions that it lacks."""
-    model, search = context.model, change_log.last_search(context.model)
+    model = context.model
+    search = change_log.last_search(context.model)
     if search is None or model.restoring.url or model.under_way(c.PublishChanges):
         return context
     command = c.PublishChanges(
@@ -137,7 +143,8 @@ def publish_changes(context: Context) -> Context:
 
 def take_changes_published(context: Context) -> Context:
     """Remember the download URL of the revisions, or revoke it if they are no longer needed."""
-    event, model = event_of(context, e.ChangesPublished), context.model
+    event = event_of(context, e.ChangesPublished)
+    model = context.model
     search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
     if search is None or (search.found.after, search.found.last) != (event.after, event.last):
         return context.emit(c.UnpublishSnapshot())
@@ -181,7 +188,8 @@ def check_newer_backup(context: Context) -> Context:
 
 def _request_backup_check(context: Context, source: Source) -> Context:
     """Ask the adapter to read and verify `source`, unless it is already busy with a backup."""
-    model, settings = context.model, context.model.settings.restore
+    model = context.model
+    settings = context.model.settings.restore
     if awaits_answer(model):
         return context
     check = c.CheckBackup(
@@ -205,11 +213,9 @@ def awaits_check_of(model: Model, source: Source) -> bool:
 def handle_newer_backup_unreadable(context: Context, source: Source, reason: str) -> Context:
     """Remember why a backup that is known to be newer than every survivor could not be read."""
     model = context.model
-    best, backup, unread = (
-        _best_candidate(model),
-        _backup_newer_than_survivors(model),
-        model.unread_backup,
-    )
+    best = _best_candidate(model)
+    backup = _backup_newer_than_survivors(model)
+    unread = model.unread_backup
     if unread is not None and unread.source == source:
         return context.update(unread_backup=evolve(unread, failure=reason))
     if (
@@ -233,7 +239,8 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
 
 def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Context:
     """Choose the verified backup for the seed, unless its change log stops too early to help."""
-    best, point = _best_candidate(context.model), event.point
+    best = _best_candidate(context.model)
+    point = event.point
     assert best is not None
     assert best.snapshot is not None
     too_short = point.revision < max(best.snapshot.committed, best.own_revision + 1)

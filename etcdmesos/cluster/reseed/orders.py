@@ -29,11 +29,10 @@ from etcdmesos.protocol.orders import Order
 
 def send_executor_commands(context: Context) -> Context:
     """Send each reachable member its command, if that is new or due to be repeated."""
-    view, reachable_tasks = (
-        context.model.reseeding,
-        {m.tasks[-1].id for m in reachable_members(context.model)},
-    )
+    view = context.model.reseeding
+    reachable_tasks = {m.tasks[-1].id for m in reachable_members(context.model)}
     if not reachable_tasks >= view.sent.keys():
+        # Forget the commands to unreachable members, so that their timeouts restart on return.
         sent = {
             task_id: entry for task_id, entry in view.sent.items() if task_id in reachable_tasks
         }
@@ -47,7 +46,8 @@ def send_executor_commands(context: Context) -> Context:
 
 def _send_if_due(context: Context, member: Member, command: Order) -> Context:
     """Send `command` to the member, unless the same command was sent only a moment ago."""
-    view, task_id = context.model.reseeding, member.tasks[-1].id
+    view = context.model.reseeding
+    task_id = member.tasks[-1].id
     previous = view.sent.get(task_id)
     if previous is not None and previous.order == command and context.now < previous.again_at:
         return context.wake_by(previous.again_at)
@@ -65,7 +65,8 @@ def _send_if_due(context: Context, member: Member, command: Order) -> Context:
 
 def _command_for(model: Model, member: Member, now: float) -> Order | None:
     """Return the command that the member's executor must carry out now, if there is one."""
-    reseed, fields = model.record.reseed, command_fields(model, member)
+    reseed = model.record.reseed
+    fields = command_fields(model, member)
     assert reseed is not None
     if reseed.stage is ReseedStage.MEASURING:
         token = model.progress.user_token

@@ -16,7 +16,8 @@ def watch(context: Context) -> Context:
     The measurement starts again after a gap in observation, for example if this process was
     suspended.
     """
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     if not quorum_gone(model, now):
         return clear_quorum_loss(stop_watching(context))
     loss = model.quorum_watch
@@ -28,6 +29,7 @@ def watch(context: Context) -> Context:
         context = context.update_record(
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
+    # Also track since when any member, and since when a majority, has been reachable.
     since = now if loss.reached_since is None else loss.reached_since
     reached_since = since if reachable_members(model) else None
     since = now if loss.majority_since is None else loss.majority_since

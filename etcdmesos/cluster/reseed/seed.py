@@ -71,11 +71,9 @@ def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -
 
 def unverified(model: Model, seed: Member) -> Reason | None:
     """Return the first check that the seed has not passed yet, or None if it has passed all."""
-    health, listing, progress = (
-        _new_cluster_health(model, seed),
-        model.membership.listing,
-        model.progress,
-    )
+    health = _new_cluster_health(model, seed)
+    listing = model.membership.listing
+    progress = model.progress
     if health is None:
         return Reason(Code.SEED_SILENT)
     if health.learner or health.leader != health.member_id:
@@ -95,7 +93,8 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
 
     If the executor has reported the new cluster's ID, the status must have the same one.
     """
-    view, report = model.view(seed.name), report_of(model, seed)
+    view = model.view(seed.name)
+    report = report_of(model, seed)
     health = view.latest
     if health is None or view.failing_since is not None:
         return None

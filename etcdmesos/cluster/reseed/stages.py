@@ -91,10 +91,13 @@ def plan_reseed(context: Context) -> Context:
             context, reseed.point, _stage_deadline(context.model, copy_timeout(context.model))
         )
     if reseed.stage is ReseedStage.HOLDING:
-        context = check_newer_backup(search_change_log(look_if_required(context, decision.blocker)))
+        context = look_if_required(context, decision.blocker)
+        context = search_change_log(context)
+        context = check_newer_backup(context)
     if reseed.stage is ReseedStage.EXTENDING:
         context = publish_changes(context)
-    return send_executor_commands(_verify_started_seed(context))
+    context = _verify_started_seed(context)
+    return send_executor_commands(context)
 
 
 def _update_stage_timer(context: Context) -> Context:
@@ -102,11 +105,14 @@ def _update_stage_timer(context: Context) -> Context:
 
     The timer restarts when the stage changes, and after a gap in observation.
     """
-    model, now, reseed = context.model, context.now, context.model.record.reseed
+    model = context.model
+    now = context.now
+    reseed = context.model.record.reseed
     stage = (reseed.generation, reseed.stage) if reseed is not None else None
     view = model.reseeding
     if view.stage != stage:
-        context, view = end_loan(context), ReseedView(stage=stage, since=now)
+        context = end_loan(context)
+        view = ReseedView(stage=stage, since=now)
     elif now - view.seen_at > model.settings.watch_gap:
         view = ReseedView(stage=stage, since=now)
     context = context.update(reseeding=evolve(view, seen_at=now))
@@ -136,8 +142,9 @@ def _kill_unconfirmed_members(context: Context, reseed: Reseed) -> Context:
 def _verify_started_seed(context: Context) -> Context:
     """Probe the seed, if there is one and it has started."""
     seed = seed_of(context.model.record)
-    started = seed is not None and seed_started(context.model, seed)
-    return plan_verification(context, seed) if seed is not None and started else context
+    if seed is None or not seed_started(context.model, seed):
+        return context
+    return plan_verification(context, seed)
 
 
 def _finish_if_released(context: Context) -> Context:
@@ -192,16 +199,15 @@ def _confirmation_timeout(model: Model) -> float:
 def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
     """Move on once every member that responds has saved a snapshot, failed, or timed out."""
     deadline = _stage_deadline(context.model, measure_timeout(context.model))
-    return (
-        NotYet(deadline)
-        if awaiting_snapshot(context.model) and context.now < deadline
-        else d.Measured()
-    )
+    if awaiting_snapshot(context.model) and context.now < deadline:
+        return NotYet(deadline)
+    return d.Measured()
 
 
 def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Wait until all reachable members are held and a seed may start, or abandon the attempt."""
-    model, timeout = context.model, _confirmation_timeout(context.model)
+    model = context.model
+    timeout = _confirmation_timeout(context.model)
     reachable = reachable_members(model)
     running = not_held(model)
     unconfirmed = [m for m in running if m.name not in reseed.disobedient]
@@ -260,7 +266,9 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
             return d.ExtensionNeeded(member=best.member.name)
-        return verdict if isinstance(verdict, Wait) else d.SeedChosen(candidate=best, proven=proven)
+        if isinstance(verdict, Wait):
+            return verdict
+        return d.SeedChosen(candidate=best, proven=proven)
     return d.CopyNeeded(member=best.member.name, proven=proven)
 
 
@@ -274,10 +282,12 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Wait until the candidate has a snapshot, or rule it out if it fails to get one."""
     if reseed.undo_pending:
         return undo.decide_while_saving(context, reseed)
-    model, member = context.model, context.model.record.member(reseed.seed)
+    model = context.model
+    member = context.model.record.member(reseed.seed)
     timeout = copy_timeout(model)
     command_type = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
-    deadline, why = _stage_deadline(model, timeout), ""
+    deadline = _stage_deadline(model, timeout)
+    why = ""
     if member is None or model.ended(member):
         why = "exited while its data was being copied"
     elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
@@ -303,9 +313,8 @@ def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member
     replaces_extension = change_log.NOT_EXTENDED in reseed.failures and bool(
         reseed.survivor_revision
     )
-    only_candidate = [candidate.member for candidate in candidates(model)] == [
-        member
-    ] and member in reachable_members(model)
+    candidate_members = [candidate.member for candidate in candidates(model)]
+    only_candidate = candidate_members == [member] and member in reachable_members(model)
     return (
         replaces_extension and only_candidate and last_command_is(model, member, orders.FetchBackup)
     )
@@ -317,18 +326,18 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     After a failover, the new scheduler lets the candidate finish, and then searches the change log
     itself.
     """
-    model, member = context.model, context.model.record.member(reseed.seed)
+    model = context.model
+    member = context.model.record.member(reseed.seed)
     if member is None or model.ended(member):
         return d.CandidateFailed(
             member=reseed.seed, why="exited while its snapshot was being extended"
         )
     if member not in reachable_members(model):
         return d.Extended()
-    search, report = change_log.search_for(model, member), report_of(model, member)
-    idle, deadline = (
-        reports_state(model, member, ExecutorState.HELD),
-        _stage_deadline(model, copy_timeout(model)),
-    )
+    search = change_log.search_for(model, member)
+    report = report_of(model, member)
+    idle = reports_state(model, member, ExecutorState.HELD)
+    deadline = _stage_deadline(model, copy_timeout(model))
     if search is None:
         return d.Extended() if idle or context.now >= deadline else NotYet(deadline)
     if report is not None and report.extended and report.extended.committed >= search.found.last:
@@ -349,7 +358,8 @@ def _has_snapshot(model: Model, member: Member) -> bool:
 
 def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
     """Finish the reseed once the seed is verified, or discard a seed that has failed."""
-    model, seed = context.model, seed_of(context.model.record)
+    model = context.model
+    seed = seed_of(context.model.record)
     assert seed is not None
     outcome = check_seed(model, seed, model.reseeding.since, seed_timeout(model), context.now)
     if isinstance(outcome, SeedFailure):
@@ -362,8 +372,10 @@ def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
 
     A member that never confirms its release is later replaced as usual.
     """
-    model, timeout = context.model, _confirmation_timeout(context.model)
-    unreleased, reachable = not_released(model), reachable_members(model)
+    model = context.model
+    timeout = _confirmation_timeout(context.model)
+    unreleased = not_released(model)
+    reachable = reachable_members(model)
     timed_out = [
         m.name for m in unreleased if m in reachable and command_timed_out(context, m, timeout)
     ]

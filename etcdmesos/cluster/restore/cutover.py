@@ -24,7 +24,8 @@ from etcdmesos.cluster.volumes import leave_volumes
 
 def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
     """Make the verified `seed` the cluster.  The other members later join it as learners."""
-    record, view = context.model.record, context.model.view(seed.name)
+    record = context.model.record
+    view = context.model.view(seed.name)
     assert view.latest is not None
     assert restore.point is not None
     history = (*record.restores, _history_entry(context, restore, seed))[-LONGEST_HISTORY:]
@@ -45,7 +46,8 @@ def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
 
 def _history_entry(context: Context, restore: Restore, seed: Member) -> Restored:
     """Return the entry for `Record.restores` that describes this successful restore."""
-    record, point = context.model.record, restore.point
+    record = context.model.record
+    point = restore.point
     assert point is not None
     return Restored(
         generation=restore.generation,

@@ -179,7 +179,8 @@ def _members_with_task_exits(model: Model) -> tuple[Member, ...]:
 
 def choose_backup(context: Context) -> Context:
     """Record the backup to restore."""
-    point, model = event_of(context, BackupChosen).point, context.model
+    point = event_of(context, BackupChosen).point
+    model = context.model
     bump = revision_bump(model, point.revision, model.record.next_generation)
     return context.update_restore(point=point, bump=bump)
 
@@ -208,7 +209,8 @@ def defer_restore(context: Context) -> Context:
 
 def launch_member(context: Context) -> Context:
     """Launch one member without data, in a new generation."""
-    places, model = event_of(context, PlacementFound).places, context.model
+    places = event_of(context, PlacementFound).places
+    model = context.model
     generation = model.record.next_generation
     return launch_gang(
         context.update(progress=ProgressView()),

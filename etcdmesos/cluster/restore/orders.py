@@ -19,7 +19,8 @@ from etcdmesos.protocol.orders import Order
 
 def has_fetched_backup(model: Model, member: Member, restore: Restore) -> bool:
     """Return whether the member has fetched and verified the snapshot to restore."""
-    report, point = report_of(model, member), restore.point
+    report = report_of(model, member)
+    point = restore.point
     return (
         report is not None
         and report.snapshot is not None
@@ -47,7 +48,8 @@ def _command_for(
     context: Context, member: Member, restore: Restore, deadline: float
 ) -> Order | None:
     """Return the command to fetch the backup or to restore it, or None if it must wait."""
-    model, point = context.model, restore.point
+    model = context.model
+    point = restore.point
     assert point is not None
     if restore.stage is RestoreStage.FETCHING:
         return fetch_backup_command(model, member, point, deadline - context.now)

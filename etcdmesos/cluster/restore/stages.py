@@ -55,11 +55,11 @@ def plan_restore(context: Context) -> Context:
         # The target has answered late, and shows that -restore-from was used before.
         context = decide(RESTORE, context, d.DataReturned())
         return context.update_record(starts_from=Origin.BACKUP).check_again()
-    decision = (
-        d.DataReturned()
-        if _data_returned(context)
-        else _DECIDE_BY_STAGE[restore.stage](context, restore)
-    )
+    decision: Decision | NotYet
+    if _data_returned(context):
+        decision = d.DataReturned()
+    else:
+        decision = _DECIDE_BY_STAGE[restore.stage](context, restore)
     if isinstance(decision, NotYet):
         context = context if decision.until is None else context.wake_by(decision.until)
         return _send_stage_commands(context, restore)
@@ -79,12 +79,14 @@ def _data_returned(context: Context) -> bool:
     the first time.  Such data may be newer than any backup.  A restore that the operator requested
     continues, and so does one that has launched its member.
     """
-    model, restore = context.model, context.model.record.restore
+    model = context.model
+    restore = context.model.record.restore
     if restore is None or restore.by_operator or restore.stage not in _STAGES_BEFORE_LAUNCH:
         return False
     if model.record.served and model.strays():
         return True  # the gate finds out what they hold
-    restart = next_restart(evolve(d.revert_restore(context).model, phase="lost"), context.now)
+    model_without_restore = evolve(d.revert_restore(context).model, phase="lost")
+    restart = next_restart(model_without_restore, context.now)
     return restart is not None and restart.member.name not in model.restarts
 
 
@@ -94,7 +96,9 @@ def _update_stage_timer(context: Context) -> Context:
     When the stage changes, and after a gap in observation, the timer restarts and the download URL
     is revoked.
     """
-    model, now, restore = context.model, context.now, context.model.record.restore
+    model = context.model
+    now = context.now
+    restore = context.model.record.restore
     stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
     view = model.restoring
     if view.stage != stage or now - view.seen_at > model.settings.watch_gap:
@@ -113,18 +117,21 @@ def _decide_in_choosing(context: Context, _: Restore) -> Decision | NotYet:
 
     This never returns a decision: `backup_choice.py` makes that when the result arrives.
     """
-    busy, retry_at = awaits_answer(context.model), context.model.restoring.again_at
+    busy = awaits_answer(context.model)
+    retry_at = context.model.restoring.again_at
     return NotYet() if busy or context.now >= retry_at else NotYet(retry_at)
 
 
 def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYet:
     """Launch one member without data, as soon as there is room for it."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
     reconciled_at = (
         model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
     )
-    if now < (launch_at := max(model.restoring.again_at, reconciled_at)):
+    launch_at = max(model.restoring.again_at, reconciled_at)
+    if now < launch_at:
         return NotYet(launch_at)
     blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
     places = () if blocker else places_for(model, usable(model, now), 1, now)
@@ -154,7 +161,8 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
 
 def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet:
     """Wait until the member has fetched the snapshot, or decide that it has failed."""
-    model, member = context.model, context.model.record.members[0]
+    model = context.model
+    member = context.model.record.members[0]
     if model.ended(member):
         return d.MemberFailed(why=_describe_exit(model, member))
     if why := command_failure(report_of(model, member), orders.FetchBackup):
@@ -176,7 +184,8 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
 
 def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
     """Finish the restore once the seed is verified, or decide that the seed has failed."""
-    model, seed = context.model, context.model.record.members[0]
+    model = context.model
+    seed = context.model.record.members[0]
     outcome = check_seed(
         model, seed, model.restoring.since, _stage_timeout(model, restore), context.now
     )
@@ -226,7 +235,8 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
         return _remember_earlier_volumes(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
-    member, deadline = context.model.record.members[0], _stage_deadline(context.model, restore)
+    member = context.model.record.members[0]
+    deadline = _stage_deadline(context.model, restore)
     if restore.stage is RestoreStage.SEEDING and seed_started(context.model, member):
         return plan_verification(context, member)
     if restore.stage is RestoreStage.FETCHING:
@@ -239,7 +249,8 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
 
 def _remember_earlier_volumes(context: Context) -> Context:
     """Remember whose volumes are offered, if this cluster's record could be rebuilt from them."""
-    model, view = context.model, context.model.restoring
+    model = context.model
+    view = context.model.restoring
     resources = (resource for held in model.offers.values() for resource in held.offer.resources)
     names = {claim.member for claim in earlier_claims(model, filter(volume_id, resources))}
     return context.update(restoring=evolve(view, earlier_members=view.earlier_members | names))

@@ -38,10 +38,15 @@ def _backups_around_moment(model: Model, source: Source) -> list[Manifest]:
 
     Each change of users triggers a backup, so one of the two has the users of that moment.
     """
-    moment, later = source.at, list[Manifest]()
+    moment = source.at
     assert moment is not None
-    for backup in backups(model):
-        if backup.revision < moment.revision if moment.revision else backup.taken_at <= moment.time:
+    later: list[Manifest] = []
+    for backup in backups(model):  # newest first
+        if moment.revision:
+            is_before = backup.revision < moment.revision
+        else:
+            is_before = backup.taken_at <= moment.time
+        if is_before:
             return [backup, *later]
         later = [backup]
     return later
