@@ -1,4 +1,7 @@
-"""TODO."""
+"""Handles the results of checking and publishing a backup, for a restore, a rollback or a reseed.
+
+A result that arrives after its stage is over is ignored.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import rollback
-from etcdmesos.cluster.restore.backup_choice import again, chosen, unsound
+from etcdmesos.cluster.restore.backup_choice import chosen, handle_check_failure, reject_backup
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -21,51 +24,52 @@ from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
 from etcdmesos.statemachine.context import event_of
 
 
-def _at(context: Context, stage: RestoreStage) -> Restore | None:
-    """The restore on record, if it is ours to change and at that stage."""
-    restore, ours = context.model.record.restore, context.model.in_charge
-    return restore if ours and restore is not None and restore.stage is stage else None
+def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
+    """Return the restore if it is in `stage` and this scheduler is in charge, or else None."""
+    restore, in_charge = context.model.record.restore, context.model.in_charge
+    return restore if in_charge and restore is not None and restore.stage is stage else None
 
 
-def _prepared(context: Context, source: Source) -> bool:
-    """Whether a living cluster is to be set back to this backup, once it was checked."""
-    order = context.model.restore_prepared()
-    return order is not None and order.point is None and order.source == source
+def _rollback_awaits_check(context: Context, source: Source) -> bool:
+    """Return whether a requested rollback is waiting for the check of `source`."""
+    request = context.model.restore_prepared()
+    return request is not None and request.point is None and request.source == source
 
 
 def take_checked(context: Context) -> Context:
-    """The backup was read back, and is sound."""
+    """Pass a verified backup to the rollback, reseed or restore that is waiting for it."""
     event, context = event_of(context, e.BackupChecked), context.update(unread_backup=None)
-    if _prepared(context, event.source):
-        return rollback.take_point(context, event.point)
-    if newer.wants_backup(context.model, event.source):
-        return newer.take_backup(context, event)
-    restore = _at(context, RestoreStage.CHOOSING)
+    if _rollback_awaits_check(context, event.source):
+        return rollback.handle_rollback_backup_checked(context, event.point)
+    if newer.awaits_check_of(context.model, event.source):
+        return newer.handle_newer_backup_checked(context, event)
+    restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
     return chosen(context, restore, event.point)
 
 
 def take_damaged(context: Context) -> Context:
-    """The backup cannot be restored."""
+    """Report a damaged or missing backup to the rollback, reseed or restore that waits for it."""
     event, context = event_of(context, e.BackupDamaged), context.update(unread_backup=None)
-    if _prepared(context, event.source):
-        return rollback.take_damage(context, event)
-    if newer.wants_backup(context.model, event.source):
-        return newer.take_damage(context, event)
-    restore = _at(context, RestoreStage.CHOOSING)
+    if _rollback_awaits_check(context, event.source):
+        return rollback.handle_rollback_backup_damaged(context, event)
+    if newer.awaits_check_of(context.model, event.source):
+        return newer.handle_newer_backup_damaged(context, event)
+    restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
-    return unsound(context, event)
+    return reject_backup(context, event)
 
 
 def take_published(context: Context) -> Context:
-    """There is an address for the snapshot.
+    """Remember the snapshot's download URL, or revoke it if no member needs that snapshot now.
 
-    A snapshot made from a data directory is different each time, so the record is updated.
+    A snapshot that is made from a data directory differs each time, so the restore point in the
+    record is updated too.
     """
     event = event_of(context, e.SnapshotPublished)
-    point = _to_fetch(context)
+    point = _point_to_fetch(context)
     if point is None or point.name != event.point.name:
         return context.emit(c.UnpublishSnapshot())
     view = evolve(context.model.restoring, url=event.url, order_at=context.now, failure="")
@@ -77,22 +81,22 @@ def take_published(context: Context) -> Context:
     return context.update_restore(point=event.point)
 
 
-def _to_fetch(context: Context) -> RestorePoint | None:
-    """The backup that a member is to fetch."""
-    reseed, restore = context.model.record.reseed, _at(context, RestoreStage.FETCHING)
+def _point_to_fetch(context: Context) -> RestorePoint | None:
+    """Return the backup that a member must fetch in the current stage, or None."""
+    reseed, restore = context.model.record.reseed, _restore_in_stage(context, RestoreStage.FETCHING)
     if reseed is None:
         return restore.point if restore is not None else None
-    fetches = context.model.in_charge and reseed.stage is ReseedStage.COPYING
-    return reseed.to_fetch if fetches else None
+    is_fetching = context.model.in_charge and reseed.stage is ReseedStage.COPYING
+    return reseed.to_fetch if is_fetching else None
 
 
 def take_restore_outcome(context: Context, command: c.Command) -> Context:
-    """Note that a command about the backup failed."""
+    """Handle the failure of a command to check or publish a backup."""
     reason = getattr(context.event, "reason", "")
     error_type = getattr(context.event, "error_type", Exception)
-    choosing = _at(context, RestoreStage.CHOOSING)
-    if isinstance(command, c.CheckBackup) and _prepared(context, command.source):
-        return rollback.give_up(context, f"the backup could not be checked: {reason}")
+    choosing = _restore_in_stage(context, RestoreStage.CHOOSING)
+    if isinstance(command, c.CheckBackup) and _rollback_awaits_check(context, command.source):
+        return rollback.abandon_rollback(context, f"the backup could not be checked: {reason}")
     if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
         if choosing.by_operator and issubclass(error_type, NoKey):
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
@@ -100,11 +104,11 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
         if choosing.by_operator and issubclass(error_type, MissingBackup):
             why = str(Reason(Code.BACKUPS_MISSING, said=reason))
             return decide(RESTORE, context, d.BackupMissing(why=why))
-        return again(context, choosing, reason)
+        return handle_check_failure(context, choosing, reason)
     if isinstance(command, c.CheckBackup):
-        return newer.take_check_failure(context, command.source, reason)
-    if isinstance(command, c.PublishSnapshot) and _to_fetch(context) is not None:
-        wait = context.model.settings.restore.again_first
-        view = evolve(context.model.restoring, again_at=context.now + wait, failure=reason)
-        return newer.drop_unpublished(context.update(restoring=view))
+        return newer.handle_newer_backup_unreadable(context, command.source, reason)
+    if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
+        delay = context.model.settings.restore.again_first
+        view = evolve(context.model.restoring, again_at=context.now + delay, failure=reason)
+        return newer.drop_unpublishable_backup(context.update(restoring=view))
     return context

@@ -1,7 +1,8 @@
-"""Whether a cluster may be made from a backup now, and why not.  Pure; asks for nothing.
+"""Finds the backup that a restore request names, and checks whether it can be restored.
 
-Only if no member can be alive, as the data of any living one is newer than a backup; or if the
-operator wants that all the same (`rollback.py`).
+These functions only read the model.  The gate decides whether the cluster may be restored: only if
+no member can be alive, because a live member's data is newer than any backup, or if the operator
+requests a rollback (`rollback.py`).
 """
 
 from __future__ import annotations
@@ -26,23 +27,26 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.errors import BadUsage
 
-OLDER = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
-"""The advice where the newest backup is damaged."""
+_OLDER_BACKUP_ADVICE = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
+"""This advice is appended to the message about a damaged backup."""
 
 
 def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
-    """What is damaged or missing, and what the operator can restore instead."""
-    source, said = damage.source, f"{damage.name} {damage.reason}".strip()
+    """Return a message that says what is damaged or missing, and what can be restored instead.
+
+    With `living`, the suggested command restores over a running cluster.
+    """
+    source, problem = damage.source, f"{damage.name} {damage.reason}".strip()
     if not damage.sound_until:
-        return said + (OLDER if damage.name and source.own else "")
-    what = [] if source.own else [str(evolve(source, at=None))]
+        return problem + (_OLDER_BACKUP_ADVICE if damage.name and source.own else "")
+    source_args = [] if source.own else [str(evolve(source, at=None))]
     flags = [f"-at={damage.sound_until}", *(["-over-living"] if living else [])]
     flags += ["-without-leased"] if source.without_leased else []
-    return f"{said}; to restore that moment, run: etcd-mesos-ctl restore {join([*what, *flags])}"
+    return f"{problem}; to restore that moment, run: etcd-mesos-ctl restore {join([*source_args, *flags])}"
 
 
 def source_of(model: Model, text: str) -> Source:
-    """The source that the operator named.  Raises BadUsage."""
+    """Parse the backup source that the operator gave as `text`.  Raises BadUsage."""
     backups = model.settings.backups
     target = backups.target if backups is not None else ""
     other_s3 = backups is not None and backups.s3_endpoint != model.settings.restore.s3_endpoint
@@ -52,11 +56,14 @@ def source_of(model: Model, text: str) -> Source:
         raise BadUsage(f"{shown(text)} {error}") from None
 
 
-def origin_wanted(model: Model, source: Source) -> str:
-    """The framework that the newest backup must be from: after a loss, the lost one itself, as
-    other clusters of the same name may share the target; for a new cluster, ""."""
-    own = model.record.served and source.own
-    return origin_of(model.record.framework_id) if own else ""
+def required_origin(model: Model, source: Source) -> str:
+    """Return the installation that the newest backup must come from, or "" if any will do.
+
+    A lost cluster must use its own backups, because other clusters of the same name may share the
+    backup target.  A new cluster may use any.
+    """
+    restores_own_backup = model.record.served and source.own
+    return origin_of(model.record.framework_id) if restores_own_backup else ""
 
 
 def expected_backup(model: Model, source: Source) -> str:
@@ -65,10 +72,10 @@ def expected_backup(model: Model, source: Source) -> str:
 
 
 def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
-    """The backup named by `source`, from the last reading of the target; None for one elsewhere,
-    or if the change logs of several installations must be compared.
+    """Return the backup that `source` names, according to the last listing of the backup target.
 
-    Raises NoSuchBackup and Unsound.
+    The result is None if the backup is stored elsewhere, or if the change logs of several
+    installations must be compared to find it.  Raises NoSuchBackup and Unsound.
     """
     if source.path or source.folder:
         return None
@@ -77,7 +84,7 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         raise NoSuchBackup("the list of backups has not been read yet")
     request = Request(
         source=evolve(source, at=None),
-        origin=origin_wanted(model, source),
+        origin=required_origin(model, source),
         owner=model.record.framework_name,
         with_log=False,
         living=living,
@@ -108,33 +115,29 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
 
     The result is None if it can be, or if only the backup target can tell.
     """
-    at, follower, found = source.at, model.follower, restorable(model)
-    if at is None or not source.own or not found or unlisted_logs(model):
+    moment, follower, windows = source.at, model.follower, restorable(model)
+    if moment is None or not source.own or not windows or unlisted_logs(model):
         return None
     catalogue, origin = model.backups.catalogue, origin_of(model.record.framework_id)
     if catalogue and any(
         line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
     ):
         return None  # the follower does not list the logs of earlier installations
-    # A cluster that answers has moved on since the follower last looked.
+    # A cluster that responds may have newer revisions than the follower has seen.
     tail, live = follower.tail, follower.situation.member is not None
     runs = [run for runs in follower.logs.values() for run in runs]
-    if at.revision:
+    if moment.revision:
         known = [highest_revision(model), tail.last if tail else 0, *(run.last for run in runs)]
-        possible = live or at.revision <= max([*known, *(one.revision for one in backups(model))])
+        possible = live or moment.revision <= max(
+            [*known, *(entry.revision for entry in backups(model))]
+        )
     else:
-        # If a segment is missing between two runs, the restore port names it.
-        ends = [found[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
-        end = max(*ends, model.unix_time(now)) + CLOCK_SKEW if live else max(ends)
-        possible = not at.time or min(one.since for one in found) <= at.time <= end
-    return None if possible else refusal(f"{at} cannot be restored: {described(found)}")
+        # If a segment is missing between two runs, the restore adapter reports it.
+        ends = [windows[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
+        end = max(*ends, model.unix_time(now)) + _CLOCK_SKEW_SECONDS if live else max(ends)
+        possible = not moment.time or min(entry.since for entry in windows) <= moment.time <= end
+    return None if possible else refusal(f"{moment} cannot be restored: {described(windows)}")
 
 
-CLOCK_SKEW = 5.0
-"""Seconds by which the operator's clock may be ahead.  The restore port decides on those."""
-
-
-# The address at which the member fetches the snapshot.
-#
-# Anybody who knows it can read all of etcd's data.  So it is created only when it is needed, and
-# made invalid right afterwards.
+_CLOCK_SKEW_SECONDS = 5.0
+"""The operator's clock may be this far ahead.  The restore adapter judges such a moment."""

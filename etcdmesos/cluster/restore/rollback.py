@@ -1,8 +1,9 @@
-"""Setting a living cluster back to a backup: what comes before any member is stopped.
+"""Prepares a rollback, which restores a backup over a running cluster.
 
-A scratch etcd is started on the backup.  Then another backup is taken, which undoes the restore.
-Meanwhile the cluster serves, and nothing is on record.  So the order ends with this scheduler, as
-nobody wants it carried out hours later.
+First the backup is verified by starting a scratch etcd on it.  Then the undo backup is taken, which
+can reverse the rollback.  Meanwhile the cluster serves, and the record does not change.  The
+request is therefore lost if this scheduler exits.  That is intended: it must not be carried out
+hours later.
 
 Then a reseed begins: all members are held, the undo gets their last writes (`../reseed/undo.py`),
 and one of them restores the backup.  If that fails, they restart with their own data.
@@ -19,7 +20,7 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import expected_backup, failure_of, origin_wanted
+from etcdmesos.cluster.restore.permission import expected_backup, failure_of, required_origin
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
 from etcdmesos.cluster.snapshot_download import awaits_answer, room
@@ -41,58 +42,59 @@ def external_members_blocker(model: Model) -> Reason | None:
 
 
 def begin(context: Context, source: Source, *, older: bool) -> Context:
-    """Prepare to set the cluster back to what `source` means."""
-    order = Rollback(source=source, older=older, since=context.now, seen_at=context.now)
-    return context.update(rollback=order).wake_by(context.now + SOON)
+    """Start preparing a rollback to `source`.  `plan_rollback` carries it out."""
+    request = Rollback(source=source, older=older, since=context.now, seen_at=context.now)
+    return context.update(rollback=request).wake_by(context.now + SOON)
 
 
-def give_up(context: Context, why: str) -> Context:
-    """The cluster stays as it is."""
-    order = context.model.rollback
-    assert order is not None
-    return context.update(rollback=evolve(order, failure=why))
+def abandon_rollback(context: Context, why: str) -> Context:
+    """Mark the requested rollback as failed.  No member was stopped, so the cluster is unchanged."""
+    request = context.model.rollback
+    assert request is not None
+    return context.update(rollback=evolve(request, failure=why))
 
 
 def plan_rollback(context: Context) -> Context:
-    """Have the backup checked, then the cluster backed up, and then begin."""
+    """Take the next step of a rollback: check its backup, take the undo backup, or stop etcd."""
     model, now = context.model, context.now
-    order = model.restore_prepared()
-    if order is None:
+    request = model.restore_prepared()
+    if request is None:
         return context
-    if model.quorum_watch is not None or now - order.seen_at > model.settings.watch_gap:
-        return give_up(context, "more urgent work interrupted it")
-    if unstoppable := external_members_blocker(model):
-        return give_up(context, str(unstoppable))
-    order = evolve(order, seen_at=now)
-    context = context.update(rollback=order).wake_by(now + model.settings.watch_gap / 2)
-    if order.point is None:
-        return _check(context, order)
-    waits = gate.blocker(context.model, RestoreOverLiving(), now)
-    if waits is None:
+    if model.quorum_watch is not None or now - request.seen_at > model.settings.watch_gap:
+        return abandon_rollback(context, "more urgent work interrupted it")
+    if external_blocker := external_members_blocker(model):
+        return abandon_rollback(context, str(external_blocker))
+    request = evolve(request, seen_at=now)
+    context = context.update(rollback=request).wake_by(now + model.settings.watch_gap / 2)
+    if request.point is None:
+        return _request_backup_check(context, request)
+    blocker = gate.blocker(context.model, RestoreOverLiving(), now)
+    if blocker is None:
         assert model.backups.last is not None
-        return stop_members(context, order.point, model.backups.last.name)
-    if waits.code is not Code.BACKING_UP_FIRST:
-        # That may take long, and the backup that undoes the restore is to have all that is written
-        # until the members are stopped.
-        return context.update(rollback=evolve(order, saving_since=None))
-    if order.saving_since is None:
-        return _save(context, order)
-    if model.backups.failed > order.failed_before:
-        return give_up(context, f"the undo backup failed: {model.backups.failure}")
+        return stop_members(context, request.point, model.backups.last.name)
+    if blocker.code is not Code.BACKING_UP_FIRST:
+        # This blocker may last long.  Take a new undo backup afterwards, because that should have
+        # all writes until the members are stopped.
+        return context.update(rollback=evolve(request, saving_since=None))
+    if request.saving_since is None:
+        return _request_undo_backup(context, request)
+    if model.backups.failed > request.failed_before:
+        return abandon_rollback(context, f"the undo backup failed: {model.backups.failure}")
     return context
 
 
-def _check(context: Context, order: Rollback) -> Context:
+def _request_backup_check(context: Context, request: Rollback) -> Context:
+    """Ask the adapter to verify the rollback's backup, unless it is already busy with a backup."""
     if awaits_answer(context.model):
         return context
-    return context.ask(backup_check(context.model, order.source, tuple(order.refused)))
+    return context.ask(backup_check(context.model, request.source, tuple(request.refused)))
 
 
 def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) -> CheckBackup:
-    """The command that finds and checks `source` for a restore over a running cluster."""
+    """Return the command that finds and verifies `source` for a restore over a running cluster."""
     return CheckBackup(
         source=source,
-        origin=origin_wanted(model, source),
+        origin=required_origin(model, source),
         expected=expected_backup(model, source),
         owner=model.record.framework_name,
         refused=refused,
@@ -105,16 +107,16 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
     )
 
 
-def _save(context: Context, order: Rollback) -> Context:
-    """Ask for a backup of the cluster as it is; `plan_backups` takes it."""
+def _request_undo_backup(context: Context, request: Rollback) -> Context:
+    """Request a backup of the cluster's current data.  `plan_backups` takes it."""
     view = context.model.backups
-    order = evolve(order, saving_since=context.now, failed_before=view.failed)
-    return context.update(rollback=order, backups=evolve(view, asked=True))
+    request = evolve(request, saving_since=context.now, failed_before=view.failed)
+    return context.update(rollback=request, backups=evolve(view, asked=True))
 
 
 def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
-    """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
-    order = context.model.rollback
+    """Begin the reseed that stops all members and restores `point`.  `before` is the undo backup."""
+    request = context.model.rollback
     moment = f" at {point.moment}" if point.moment is not None else ""
     begun = Begun(
         why=f"the operator requested a rollback to {point.name}{moment}",
@@ -122,37 +124,40 @@ def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
         by_operator=True,
         point=point,
         before=before,
-        details=RestoreDetails.of(point, order.refused if order is not None else {}),
+        details=RestoreDetails.of(point, request.refused if request is not None else {}),
     )
     context = decide(RESEED, context.update(rollback=None), begun)
     return context.wake_by(context.now + SOON).check_again()
 
 
-# What is heard of the backup
+# Results of the backup's check
 
 
-def take_point(context: Context, point: RestorePoint) -> Context:
-    """The backup was read back, and is sound."""
-    order = context.model.restore_prepared()
-    assert order is not None
+def handle_rollback_backup_checked(context: Context, point: RestorePoint) -> Context:
+    """Accept the verified backup, or abandon the rollback if the members cannot run it."""
+    request = context.model.restore_prepared()
+    assert request is not None
     model = context.model
-    unfit = backup_blocker(model, point.name, point.size, point.etcd_version)
-    if why := str(unfit or _outgrown(model, point)):
-        return give_up(context, why)
-    return context.update(rollback=evolve(order, point=point))
+    blocker = backup_blocker(model, point.name, point.size, point.etcd_version)
+    if why := str(blocker or _current_members_blocker(model, point)):
+        return abandon_rollback(context, why)
+    return context.update(rollback=evolve(request, point=point))
 
 
-def _outgrown(model: Model, point: RestorePoint) -> str:
-    """Why members can't restore the backup, although new ones could: they go on with the quota and
-    the etcd that they have.  "" when they can."""
+def _current_members_blocker(model: Model, point: RestorePoint) -> str:
+    """Return why a current member cannot restore the backup, or "" if all of them can.
+
+    In a rollback the members keep their quota and their etcd version.  They may therefore be unable
+    to run a backup that new members could.
+    """
     for member in model.record.members:
         settings = evolve(
             model.settings,
             artifacts=evolve(model.settings.artifacts, etcd_version=member.etcd_version),
             quota_bytes=quota_of(member, model.settings),
         )
-        as_it_is = evolve(model, settings=settings)
-        if backup_blocker(as_it_is, point.name, point.size, point.etcd_version) is not None:
+        member_model = evolve(model, settings=settings)
+        if backup_blocker(member_model, point.name, point.size, point.etcd_version) is not None:
             return (
                 f"{member.name} has a smaller quota or an older etcd than {point.name} needs: run "
                 "etcd-mesos-ctl rollout start first"
@@ -160,13 +165,13 @@ def _outgrown(model: Model, point: RestorePoint) -> str:
     return ""
 
 
-def take_damage(context: Context, damage: BackupDamaged) -> Context:
-    """The backup or segment is damaged for good, or there is none."""
-    order = context.model.restore_prepared()
-    assert order is not None
-    if damage.name and order.source.newest and order.older:
-        refused = {**order.refused, damage.name: damage.reason}
-        return context.update(rollback=evolve(order, refused=refused))
+def handle_rollback_backup_damaged(context: Context, damage: BackupDamaged) -> Context:
+    """Skip the damaged backup if an older one is allowed, or else abandon the rollback."""
+    request = context.model.restore_prepared()
+    assert request is not None
+    if damage.name and request.source.newest and request.older:
+        refused = {**request.refused, damage.name: damage.reason}
+        return context.update(rollback=evolve(request, refused=refused))
     failure = failure_of(damage, living=True)
-    skipped = "; ".join(f"{name} {reason}" for name, reason in order.refused.items())
-    return give_up(context, f"{failure}; skipped: {skipped}" if skipped else failure)
+    skipped = "; ".join(f"{name} {reason}" for name, reason in request.refused.items())
+    return abandon_rollback(context, f"{failure}; skipped: {skipped}" if skipped else failure)
