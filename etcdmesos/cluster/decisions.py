@@ -18,7 +18,7 @@ from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.triggers import event_name
 
-ContextT = TypeVar("D")
+ContextT = TypeVar("ContextT")
 
 NONE = "none"
 """A chart is in this stage while the record has no such operation."""

@@ -26,7 +26,8 @@ from etcdmesos.statemachine.context import event_of
 
 def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
     """Return the restore if it is in `stage` and this scheduler is in charge, or else None."""
-    restore, in_charge = context.model.record.restore, context.model.in_charge
+    restore = context.model.record.restore
+    in_charge = context.model.in_charge
     return restore if in_charge and restore is not None and restore.stage is stage else None
 
 
@@ -38,7 +39,8 @@ def _rollback_awaits_check(context: Context, source: Source) -> bool:
 
 def take_checked(context: Context) -> Context:
     """Pass a verified backup to the rollback, reseed or restore that is waiting for it."""
-    event, context = event_of(context, e.BackupChecked), context.update(unread_backup=None)
+    event = event_of(context, e.BackupChecked)
+    context = context.update(unread_backup=None)
     if _rollback_awaits_check(context, event.source):
         return rollback.handle_rollback_backup_checked(context, event.point)
     if newer.awaits_check_of(context.model, event.source):
@@ -51,7 +53,8 @@ def take_checked(context: Context) -> Context:
 
 def take_damaged(context: Context) -> Context:
     """Report a damaged or missing backup to the rollback, reseed or restore that waits for it."""
-    event, context = event_of(context, e.BackupDamaged), context.update(unread_backup=None)
+    event = event_of(context, e.BackupDamaged)
+    context = context.update(unread_backup=None)
     if _rollback_awaits_check(context, event.source):
         return rollback.handle_rollback_backup_damaged(context, event)
     if newer.awaits_check_of(context.model, event.source):
@@ -83,7 +86,8 @@ def take_published(context: Context) -> Context:
 
 def _point_to_fetch(context: Context) -> RestorePoint | None:
     """Return the backup that a member must fetch in the current stage, or None."""
-    reseed, restore = context.model.record.reseed, _restore_in_stage(context, RestoreStage.FETCHING)
+    reseed = context.model.record.reseed
+    restore = _restore_in_stage(context, RestoreStage.FETCHING)
     if reseed is None:
         return restore.point if restore is not None else None
     is_fetching = context.model.in_charge and reseed.stage is ReseedStage.COPYING

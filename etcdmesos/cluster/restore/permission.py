@@ -36,13 +36,15 @@ def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
 
     With `living`, the suggested command restores over a running cluster.
     """
-    source, problem = damage.source, f"{damage.name} {damage.reason}".strip()
+    source = damage.source
+    problem = f"{damage.name} {damage.reason}".strip()
     if not damage.sound_until:
         return problem + (_OLDER_BACKUP_ADVICE if damage.name and source.own else "")
     source_args = [] if source.own else [str(evolve(source, at=None))]
     flags = [f"-at={damage.sound_until}", *(["-over-living"] if living else [])]
     flags += ["-without-leased"] if source.without_leased else []
-    return f"{problem}; to restore that moment, run: etcd-mesos-ctl restore {join([*source_args, *flags])}"
+    arguments = join([*source_args, *flags])
+    return f"{problem}; to restore that moment, run: etcd-mesos-ctl restore {arguments}"
 
 
 def source_of(model: Model, text: str) -> Source:
@@ -115,27 +117,29 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
 
     The result is None if it can be, or if only the backup target can tell.
     """
-    moment, follower, windows = source.at, model.follower, restorable(model)
+    moment = source.at
+    follower = model.follower
+    windows = restorable(model)
     if moment is None or not source.own or not windows or unlisted_logs(model):
         return None
-    catalogue, origin = model.backups.catalogue, origin_of(model.record.framework_id)
+    catalogue = model.backups.catalogue
+    origin = origin_of(model.record.framework_id)
     if catalogue and any(
         line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
     ):
         return None  # the follower does not list the logs of earlier installations
     # A cluster that responds may have newer revisions than the follower has seen.
-    tail, live = follower.tail, follower.situation.member is not None
+    tail = follower.tail
+    live = follower.situation.member is not None
     runs = [run for runs in follower.logs.values() for run in runs]
     if moment.revision:
         known = [highest_revision(model), tail.last if tail else 0, *(run.last for run in runs)]
-        possible = live or moment.revision <= max(
-            [*known, *(entry.revision for entry in backups(model))]
-        )
+        possible = live or moment.revision <= max([*known, *(b.revision for b in backups(model))])
     else:
         # If a segment is missing between two runs, the restore adapter reports it.
         ends = [windows[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
         end = max(*ends, model.unix_time(now)) + _CLOCK_SKEW_SECONDS if live else max(ends)
-        possible = not moment.time or min(entry.since for entry in windows) <= moment.time <= end
+        possible = not moment.time or min(w.since for w in windows) <= moment.time <= end
     return None if possible else refusal(f"{moment} cannot be restored: {described(windows)}")
 
 

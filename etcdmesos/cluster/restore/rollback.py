@@ -48,7 +48,7 @@ def begin(context: Context, source: Source, *, older: bool) -> Context:
 
 
 def abandon_rollback(context: Context, why: str) -> Context:
-    """Mark the requested rollback as failed.  No member was stopped, so the cluster is unchanged."""
+    """Mark the requested rollback as failed.  No member was stopped, so etcd is unchanged."""
     request = context.model.rollback
     assert request is not None
     return context.update(rollback=evolve(request, failure=why))
@@ -56,7 +56,8 @@ def abandon_rollback(context: Context, why: str) -> Context:
 
 def plan_rollback(context: Context) -> Context:
     """Take the next step of a rollback: check its backup, take the undo backup, or stop etcd."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     request = model.restore_prepared()
     if request is None:
         return context
@@ -115,7 +116,7 @@ def _request_undo_backup(context: Context, request: Rollback) -> Context:
 
 
 def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
-    """Begin the reseed that stops all members and restores `point`.  `before` is the undo backup."""
+    """Begin the reseed that stops all members and restores `point`; `before` is its undo."""
     request = context.model.rollback
     moment = f" at {point.moment}" if point.moment is not None else ""
     begun = Begun(

@@ -27,7 +27,7 @@ from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.restore.orders import has_fetched_backup, send_executor_command
 from etcdmesos.cluster.restore.permission import (
     expected_backup,
-    origin_wanted,
+    required_origin,
 )
 from etcdmesos.cluster.safety.origin import blocking_timelines, unchecked_flag_blocker
 from etcdmesos.cluster.snapshot_download import awaits_answer, end_loan, publish_snapshot, room
@@ -264,7 +264,7 @@ def _request_backup_check(context: Context, restore: Restore) -> Context:
     return context.ask(
         CheckBackup(
             source=restore.source,
-            origin=origin_wanted(context.model, restore.source),
+            origin=required_origin(context.model, restore.source),
             expected=expected_backup(context.model, restore.source),
             owner=context.model.record.framework_name,
             refused=tuple(restore.refused),
