@@ -1,4 +1,7 @@
-"""TODO."""
+"""This planner archives a record that is no longer usable, so that a new one can take its place.
+
+The record is renamed, not deleted, and only at the operator's request.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +12,15 @@ from etcdmesos.cluster.state.settings import RunMode
 
 
 def plan_putting_aside(context: Context) -> Context:
-    """Put aside a record that can't be read or used any more, if the operator asked for it."""
+    """Archive a record that is unreadable or whose framework is gone, if the operator asked."""
     model = context.model
     if not model.leadership.held:
         return context
-    forgotten = model.store.loaded and (model.mesos.removed or not model.record.framework_id)
-    told = model.settings.run_mode is RunMode.FORGET or model.operator_task.forgetting
-    if not (model.store.unreadable or (forgotten and told)):
+    framework_gone = model.store.loaded and (model.mesos.removed or not model.record.framework_id)
+    requested = model.settings.run_mode is RunMode.FORGET or model.operator_task.forgetting
+    # `store.unreadable` is set only with -rebuild-record or -forget-cluster.
+    if not (model.store.unreadable or (framework_gone and requested)):
         return context
-    context, marking = end_own_timeline(context) if forgotten else (context, False)
-    return context if marking else context.ask(PutRecordAside())
+    # Mark the backups first, or they would block the next cluster of this name.
+    context, must_wait = end_own_timeline(context) if framework_gone else (context, False)
+    return context if must_wait else context.ask(PutRecordAside())

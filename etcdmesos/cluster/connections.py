@@ -1,7 +1,7 @@
-"""Plans that keep this scheduler connected: they load the record, subscribe to the Mesos master,
-and find out the state of every recorded task.
+"""These planners load the record, subscribe to the Mesos master, and reconcile tasks.
 
-They change nothing in the cluster, so they can run while too little is known for anything else.
+To reconcile a task is to ask the master for its current state.  None of this changes the cluster,
+so it is safe while the scheduler knows too little to do anything else.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from etcdmesos.mesos.tasks import TaskState
 
 
 def keep_links(context: Context) -> Context:
-    """Load the record, then subscribe, then ask for the state of recorded tasks; each when due.
+    """Take the next step that is due: load the record, subscribe to Mesos, or reconcile tasks.
 
-    A standby only loads the record, again and again, to show it.
+    A standby only reloads the record periodically, to show it in its status.
     """
     store, mesos, leadership = context.model.store, context.model.mesos, context.model.leadership
     if not leadership.held and leadership.epoch:
-        return context  # suspended: nothing is done before it is known whether we lead
-    ending = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
-    if ending or store.unreadable or (store.rebuilding and not reads_copies(context.model.record)):
+        return context  # Leadership is suspended: wait until it is confirmed or lost.
+    removal = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
+    if removal or store.unreadable or (store.rebuilding and not reads_copies(context.model.record)):
         return context
     if not context.model.in_charge:
         if context.now < store.load_at:
@@ -44,59 +44,63 @@ def keep_links(context: Context) -> Context:
     if mesos.removed or context.model.framework_is_over:
         return context
     if mesos.subscribed:
-        context = _reconcile_recorded(read_state(context))
-        return _reconcile_everything(_reconcile_out_of_reach(context))
+        context = _reconcile_unreported_tasks(read_state(context))
+        return _reconcile_all_tasks(_reconcile_unreachable_tasks(context))
     if context.model.under_way(Subscribe):
         return context
     if context.now < mesos.subscribe_at:
         return context.wake_by(mesos.subscribe_at)
-    found = None if context.model.record.framework_id else new_cluster_blocker(context.model)
-    if found is not None:
-        # A new framework that can't start a cluster yet need not be registered.
-        if found.code in (
+    blocker = None if context.model.record.framework_id else new_cluster_blocker(context.model)
+    if blocker is not None:
+        # Do not register a new framework before it may start a cluster.
+        if blocker.code in (
             Code.FRAMEWORK_NAME_TAKEN,
             Code.CLUSTER_EXISTED,
             Code.EARLIER_CLUSTER_HAS_VOLUMES,
         ):
-            # By a scheduler that led meanwhile, perhaps: then the record is not ours any more.
+            # Another scheduler may have become active and created that cluster.  If so, the stored
+            # record shows that it has taken over.
             context = context.ask(LoadRecord(), every=context.model.settings.reconcile_most)
         return read_state(context)
     return context.ask(Subscribe(framework_id=context.model.record.framework_id))
 
 
 def read_state(context: Context, *, needed: bool = False) -> Context:
-    """Read the master's state, again and again, while a new cluster or the rebuilding of the record
-    has to wait for something in it, or it is not known what members were launched with.
+    """Poll the master's state, with exponential backoff, while a decision depends on it.
 
-    Never without need, and with growing pauses: it may have hundreds of megabytes, and reading it
-    may be forbidden.  A caller that waits for it for another reason sets `needed`.
+    It is read only when necessary, because it can have hundreds of megabytes and the master may
+    deny access to it.  If it is wanted only to learn the launch config of running members, the
+    backoff grows longer.  A caller that waits for the state for its own reason sets `needed`.
     """
     mesos, settings = context.model.mesos, context.model.settings
-    unread = awaiting_launch_config(context.model)
+    members_without_config = awaiting_launch_config(context.model)
     urgent = (
         needed
         or context.model.store.rebuilding
         or new_cluster_blocker(context.model)
-        or _registrations_matter(context.model)
-        or any(context.model.ended(member) for member in unread)
+        or _agent_list_needed(context.model)
+        or any(context.model.ended(member) for member in members_without_config)
     )
-    reading = ReadMasterState(subscription=mesos.number)
-    if context.model.under_way(ReadMasterState) == reading:
+    command = ReadMasterState(subscription=mesos.number)
+    if context.model.under_way(ReadMasterState) == command:
         return context
-    if not urgent and not unread:
+    if not urgent and not members_without_config:
         return context.update(mesos=evolve(mesos, state_wait=0.0)) if mesos.state_wait else context
-    longest = settings.reconcile_most if urgent else settings.reconcile_all
-    due = mesos.read_state_at - max(0.0, mesos.state_wait - longest)
-    if context.now < due:
-        return context.wake_by(due)
-    wait = min(mesos.state_wait * 2 or settings.reconcile_first, longest)
-    asked = evolve(mesos, read_state_at=context.now + wait, state_wait=wait)
-    return context.update(mesos=asked).ask(reading)
+    max_wait = settings.reconcile_most if urgent else settings.reconcile_all
+    # If the read has become urgent, shorten a wait that is already running.
+    due_at = mesos.read_state_at - max(0.0, mesos.state_wait - max_wait)
+    if context.now < due_at:
+        return context.wake_by(due_at)
+    wait = min(mesos.state_wait * 2 or settings.reconcile_first, max_wait)
+    updated = evolve(mesos, read_state_at=context.now + wait, state_wait=wait)
+    return context.update(mesos=updated).ask(command)
 
 
-def _registrations_matter(model: Model) -> bool:
-    """Whether quorum is lost, and the master's list of agents decides whether a member may
-    serve."""
+def _agent_list_needed(model: Model) -> bool:
+    """Return whether quorum is lost and a member's task is in state LOST or UNKNOWN.
+
+    The master's list of agents then decides whether that member may still be serving.
+    """
     return bool(model.record.quorum_lost_at) and any(
         (status := model.tasks.get(task.id)) is not None
         and status.state in (TaskState.LOST, TaskState.UNKNOWN)
@@ -105,59 +109,61 @@ def _registrations_matter(model: Model) -> bool:
     )
 
 
-def _reconcile_recorded(context: Context) -> Context:
-    """Ask for the state of recorded tasks that the master has not reported on yet, with growing
-    pauses."""
+def _reconcile_unreported_tasks(context: Context) -> Context:
+    """Ask about members' tasks that the master has not reported yet, with exponential backoff."""
     mesos = context.model.mesos
     if not mesos.unaccounted:
         return context
     if context.now < mesos.reconcile_at:
         return context.wake_by(mesos.reconcile_at)
-    pairs = _recorded(context.model, mesos.unaccounted)
-    if not pairs:
+    tasks = _task_and_agent_ids(context.model, mesos.unaccounted)
+    if not tasks:
         # Restarts have replaced these tasks, so no answer will come.
         return context.update(mesos=evolve(mesos, unaccounted=frozenset())).check_again()
     wait = min(mesos.reconcile_wait * 2, context.model.settings.reconcile_most)
-    asked = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
-    return context.update(mesos=asked).wake_by(asked.reconcile_at).emit(Reconcile(tasks=pairs))
+    updated = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
+    return context.update(mesos=updated).wake_by(updated.reconcile_at).emit(Reconcile(tasks=tasks))
 
 
-def _reconcile_out_of_reach(context: Context) -> Context:
-    """Ask for the state of recorded tasks out of reach, with growing pauses.
+def _reconcile_unreachable_tasks(context: Context) -> Context:
+    """Ask the master about members' unreachable tasks, with exponential backoff.
 
-    If such a task has ended, the master does not report that by itself.
+    If such a task has exited, the master reports that only when it is asked.
     """
     mesos, model = context.model.mesos, context.model
     if mesos.unaccounted or not model.out_of_reach:
         return context
-    pairs = _recorded(model, model.out_of_reach)
-    if not pairs:
+    tasks = _task_and_agent_ids(model, model.out_of_reach)
+    if not tasks:
         return context
     if context.now < mesos.reconcile_away_at:
         return context.wake_by(mesos.reconcile_away_at)
-    again = context.now + mesos.reconcile_away_wait
+    next_at = context.now + mesos.reconcile_away_wait
     wait = min(mesos.reconcile_away_wait * 2, model.settings.reconcile_most)
-    asked = evolve(mesos, reconcile_away_at=again, reconcile_away_wait=wait)
-    return context.update(mesos=asked).wake_by(again).emit(Reconcile(tasks=pairs))
+    updated = evolve(mesos, reconcile_away_at=next_at, reconcile_away_wait=wait)
+    return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=tasks))
 
 
-def _recorded(model: Model, ids: Collection[str]) -> tuple[tuple[str, str], ...]:
-    """Those of `ids` that are on record, each with its agent's."""
+def _task_and_agent_ids(model: Model, task_ids: Collection[str]) -> tuple[tuple[str, str], ...]:
+    """Return (task ID, agent ID) for each task in `task_ids` that belongs to a member."""
     return tuple(
         (task.id, task.agent_id)
         for member in model.record.members
         for task in member.tasks
-        if task.id in ids
+        if task.id in task_ids
     )
 
 
-def _reconcile_everything(context: Context) -> Context:
-    """After that, ask for the state of all tasks: some may not be on record."""
+def _reconcile_all_tasks(context: Context) -> Context:
+    """Periodically ask the master about all tasks, to find any that the record does not list.
+
+    This waits until the master has reported every task that the record does list.
+    """
     mesos = context.model.mesos
     if mesos.unaccounted:
         return context
     if context.now < mesos.reconcile_all_at:
         return context.wake_by(mesos.reconcile_all_at)
-    again = context.now + context.model.settings.reconcile_all
-    asked = evolve(mesos, reconcile_all_at=again)
-    return context.update(mesos=asked).wake_by(again).emit(Reconcile(tasks=()))
+    next_at = context.now + context.model.settings.reconcile_all
+    updated = evolve(mesos, reconcile_all_at=next_at)
+    return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=()))

@@ -1,6 +1,7 @@
-"""The entry to the core, `Controller.step(model, event, now)`, and what its chart can name.
+"""This module binds `statecharts/cluster.yaml` to its conditions and actions.
 
-Nothing else changes a model.  `statemachine/controller.py` takes events through the chart.
+`Controller.step(model, event, now)` is the only way in which a model changes.  It is inherited from
+`statemachine/controller.py`, which runs each event through the chart.
 """
 
 from __future__ import annotations
@@ -74,64 +75,69 @@ from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Exit, RecordLoaded, Step
 
-# The conditions of `statecharts/cluster.yaml`: predicates on the model.
+# The chart refers to the following conditions by name.
 
 
 def links_lost(context: Context) -> bool:
-    """This scheduler may not lead, lacks the record, or has no subscription to the master."""
+    """Return whether this scheduler lacks leadership, the record or a subscription to Mesos."""
     return readiness_blocker(context.model) is not None
 
 
 def recovered(context: Context) -> bool:
-    """Nothing is missing, the master has reported on every recorded task and, for a new cluster,
-    its state has been read."""
+    """Return whether this scheduler is ready, and the master has reported every recorded task.
+
+    For a new cluster, the master's state must also have been read.
+    """
     return not links_lost(context) and reconciliation_blocker(context.model) is None
 
 
 def uninstalls(context: Context) -> bool:
-    """The cluster is to end, and this scheduler has recovered."""
+    """Return whether an uninstall is requested, and this scheduler knows enough to continue it."""
     if not context.model.record.uninstalling:
         return False
     return recovered(context) or (context.model.framework_is_over and not links_lost(context))
 
 
 def to_end(context: Context) -> bool:
-    """The operator's request to end this cluster is on record."""
+    """Return whether the record has the operator's request to uninstall the cluster."""
     return context.model.record.uninstalling
 
 
 def to_pause(context: Context) -> bool:
-    """A pause is saved, and no more urgent operation is in progress."""
+    """Return whether a pause is requested, and no more urgent operation is in progress."""
     model, now = context.model, context.now
     return model.pause(now) is not None and operation_blocker(model, Operation.PAUSE, now) is None
 
 
 def pause_over(context: Context) -> bool:
-    """The pause was ended, or its time is over."""
+    """Return whether the operator has ended the pause, or it has expired."""
     return context.model.pause(context.now) is None
 
 
 def closes(context: Context) -> bool:
-    """The cluster is being closed, is closed, or the closed mark is still being removed."""
+    """Return whether the cluster is closing or closed, or its closed mark is being removed."""
     return in_progress(context.model, Operation.CLOSURE, context.now)
 
 
 def reopened(context: Context) -> bool:
-    """Not closes."""
+    """Return whether the cluster is open, and no closure is in progress."""
     return not closes(context)
 
 
 def never_served(context: Context) -> bool:
-    """No member of this cluster was ever seen serving."""
+    """Return whether no member of this cluster has ever been seen serving."""
     return not context.model.record.served
 
 
 def all_gone(context: Context) -> bool:
-    """The cluster has served, all its members have ended, and none can be restarted on its data at
-    once or is expected to be.  A lost cluster stays lost while a task looks for missing data."""
+    """Return whether a cluster that has served has lost all its members.
+
+    That means that all have exited, and none can restart with its data now or is expected to soon.
+    """
     model, now = context.model, context.now
-    lost = model.record.members if model.phase == "lost" else ()
-    looking = [m.name for m in lost if is_looking(model, m) and len(m.tasks) == 1]
+    # A lost cluster stays lost while a task only looks for a member's missing data.
+    lost_members = model.record.members if model.phase == "lost" else ()
+    looking = [m.name for m in lost_members if is_looking(model, m) and len(m.tasks) == 1]
     if not (model.record.served and all_ended(model, looking)) or seed_of(model.record) is not None:
         return False
     restart = next_restart(model, now)
@@ -141,65 +147,69 @@ def all_gone(context: Context) -> bool:
 
 
 def somebody_left(context: Context) -> bool:
-    """Not all_gone."""
+    """Return whether a member may still be running, or may restart with its data."""
     return not all_gone(context)
 
 
 def all_well(context: Context) -> bool:
-    """All wanted members serve, agree on a stable leader, and commit writes."""
-    # Those of a bootstrap that was given up may serve all the same, until their tasks have ended.
+    """Return whether all expected members serve, agree on a stable leader, and commit writes."""
+    # Check `served` too: the members of an abandoned bootstrap may look healthy until they exit.
     return context.model.record.served and assess(context.model, context.now).healthy
 
 
 def unwell(context: Context) -> bool:
-    """Not all_well."""
+    """Return whether a member is missing or unhealthy, the leader is unstable, or writes fail."""
     return not all_well(context)
 
 
 def late_to_join(context: Context) -> bool:
-    """The cluster has served, but members are dead, did not join in time, or more are wanted by
-    now."""
+    """Return whether a bootstrap has served, but should no longer wait to become healthy.
+
+    That is the case if a member has exited, the target size has grown, or the join timeout is over.
+    """
     model = context.model
-    # Whether it still serves does not matter: it is never given up once it has.
+    # Whether it still serves does not matter: a cluster that has served is never abandoned.
     if not model.record.served:
         return False
-    dead = any(model.ended(member) for member in model.record.members)
-    more = len(model.record.members) < model.record.target_size
-    return dead or more or context.now >= model.attempt_since + model.settings.join_limit
+    member_exited = any(model.ended(member) for member in model.record.members)
+    too_few = len(model.record.members) < model.record.target_size
+    return (
+        member_exited or too_few or context.now >= model.attempt_since + model.settings.join_limit
+    )
 
 
 def reconfigures(context: Context) -> bool:
-    """A membership change is under way, or a learner has yet to be promoted."""
+    """Return whether a membership change is in progress, or a learner awaits its promotion."""
     return in_progress(context.model, Operation.MEMBERSHIP, context.now)
 
 
 def settled(context: Context) -> bool:
-    """No membership change is under way, and there is no learner."""
+    """Return whether no membership change is in progress, and there is no learner."""
     return not reconfigures(context)
 
 
 def reseeds(context: Context) -> bool:
-    """A reseed is on record, and there is something left to do for it."""
+    """Return whether the record has a reseed that is not finished."""
     return in_progress(context.model, Operation.RESEED, context.now)
 
 
 def reseed_over(context: Context) -> bool:
-    """There is nothing left to do for a reseed."""
+    """Return whether no reseed is in progress."""
     return not reseeds(context)
 
 
 def restores(context: Context) -> bool:
-    """A restore is on record that was not given up."""
+    """Return whether the record has a restore that was not abandoned."""
     return in_progress(context.model, Operation.RESTORE, context.now)
 
 
 def restore_over(context: Context) -> bool:
-    """No restore is under way."""
+    """Return whether no restore is in progress."""
     return not restores(context)
 
 
 def over_living(context: Context) -> bool:
-    """The operator wants a backup restored although the cluster is alive."""
+    """Return whether the event requests a restore over a running cluster (-over-living)."""
     return isinstance(context.event, events.RestoreAsked) and context.event.over_living
 
 
@@ -215,27 +225,27 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
     *(stopping, uninstall),
 )
-"""What `statecharts/cluster.yaml` has done; each is defined with its subject."""
+"""The chart finds its actions here by name.  Each is defined in the module of its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()
-"""What it asks: the functions above."""
+"""The chart finds its conditions here by name.  They are the functions above."""
 
 CHART = "cluster"
 
 
 class Controller(controller.Controller[Context, Model, Record]):
-    """The cluster's chart and the step function on it.  Holds no state of the cluster."""
+    """The controller runs events through the cluster's chart.  All state is in the model."""
 
     context = Context
     check = staticmethod(check)
-    """The check of each step's invariants; a subclass in the simulation does without it."""
+    """This checks the invariants of each step.  A subclass in the simulation turns it off."""
 
     def __init__(self, definition: Definition | None = None) -> None:
-        """Raises BadChart if the chart (by default the shipped one) has a mistake."""
+        """Load `definition`, or the shipped chart by default.  Raises BadChart if it is invalid."""
         functions = {**vars(events), **CONDITIONS, **ACTIONS}
         super().__init__(definition or read(CHART), invariants=[self.check], functions=functions)
 
     def start(self, settings: Settings, now: float = 0.0) -> Model:
-        """The model of a scheduler that starts at `now`, and knows nothing yet."""
+        """Return the model of a scheduler that starts at `now`, and has observed nothing yet."""
         record = Record(
             cluster_name=settings.cluster_name,
             framework_name=settings.framework_name,
@@ -250,20 +260,21 @@ class Controller(controller.Controller[Context, Model, Record]):
         )
 
     def _finish(self, before: Model, context: Context) -> Step[Model, Record]:
-        """The finished step, with a number for its save."""
+        """Build the step's result.  A record that must be saved gets the next sequence number."""
         save, context = None, note_availability(keep_quota(follow(context)))
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
-            # Exit only; everything else is left to the next scheduler.
+            # Save and send nothing else: the next scheduler decides again.
             return Step(model=context.model, commands=exits)
         stored = context.event.record if isinstance(context.event, RecordLoaded) else before.record
 
         record = context.model.record
-        # etcd does not know schedulers, so only this protects it from an old one: its members are
-        # changed right after a confirmed save, when no other scheduler can have taken over.
-        fenced = any(isinstance(command, FENCED) for command in context.commands)
-        written = record is not stored and record != stored
-        if context.model.store.loaded and (written or fenced):
+        # etcd cannot tell a replaced scheduler from the active one.  So a command that changes etcd
+        # forces a save, even of an unchanged record.  The command is sent only after that save has
+        # succeeded, which proves that no other scheduler has taken over.
+        needs_fencing = any(isinstance(command, FENCED) for command in context.commands)
+        record_changed = record is not stored and record != stored
+        if context.model.store.loaded and (record_changed or needs_fencing):
             save = evolve(record, sequence=record.sequence + 1)
             context = context.update(record=save)
         return Step(

@@ -1,22 +1,22 @@
-"""Which of the schedulers of one name may act: the rules of an election in ZooKeeper.
+"""These are the rules of the ZooKeeper election that picks the active scheduler of a cluster.
 
-Every contender has an ephemeral znode, whose name ends in a number that ZooKeeper counts up.  The
-contender with the lowest number holds the cluster.  The queue is read again and again, which also
-notices a dead connection, and a process that stood still.
+Every scheduler creates an ephemeral znode, whose name ends in a sequence number.  These znodes form
+a queue, and the scheduler with the lowest number is active.  Each scheduler polls the queue, which
+also detects a dead connection, and a stall of its own process.
 
-An election alone does not keep two schedulers from acting: one may stand still, and not know that
-it was replaced.  Whatever that one still does is refused:
+An election alone does not keep two schedulers from acting: the active one may stall, and not notice
+that it was replaced.  So whatever it does afterwards is rejected:
 
-- its saves, as the record is written by compare-and-set, and its successor wrote it first;
-- its calls to Mesos, as the successor's subscription ended its own (Mesos-Stream-Id);
-- its orders, as executors obey none of a lower epoch than the highest they have seen.
+- Its saves fail, because the record is written by compare-and-set, and its successor wrote first.
+- Its calls to Mesos fail, because its successor's subscription replaced its own (Mesos-Stream-Id).
+- Its commands to executors are ignored, because they have seen a higher epoch.
 
-etcd knows no schedulers, so its member list is changed only right after a confirmed save.  If the
-process stands still between the two, that one call is late, and harmless: it names an exact member,
-or adds only a learner.
+etcd does not know about schedulers, so its member list is changed only right after a confirmed
+save.  If the process stalls between the two, that one call arrives late.  This is harmless, because
+the call names an exact member, or only adds a learner.
 
-There is no I/O here: `Election.look` asks questions, and whoever drives it answers them.  What
-leadership means is not known here either: events are posted, and the controller decides.
+This module does no I/O: `Election.look` yields requests, and an adapter sends back ZooKeeper's
+responses.  The election only posts events, and the controller decides what follows from them.
 """
 
 from __future__ import annotations
@@ -38,21 +38,22 @@ from etcdmesos.statemachine.ports import Clock, Post
 
 T = TypeVar("T")
 
-_LOOKS_PER_TIMEOUT = 6
+_POLLS_PER_SESSION_TIMEOUT = 6
 _SEQUENCE_DIGITS = 10
+"""ZooKeeper appends a number with this many digits to the name of a sequential znode."""
 
 
 @frozen
 class ListContenders:
-    """Answered with the names of the znodes in the queue, in any order."""
+    """This request returns the names of the znodes in the queue, in any order."""
 
     seconds: float
-    """How long to wait for the answer; so in the questions below."""
+    """The request times out after this many seconds.  The requests below have the same field."""
 
 
 @frozen
 class ReadSession:
-    """Answered with the session in which the znode `name` lives, None if there is none."""
+    """This request returns the session that owns the znode `name`, or None if the znode is gone."""
 
     name: str
     seconds: float
@@ -60,7 +61,7 @@ class ReadSession:
 
 @frozen
 class ReadHolder:
-    """Answered with what the contender `name` calls itself, None if it is gone."""
+    """This request returns the scheduler's name in the znode `name`, or None if it is gone."""
 
     name: str
     seconds: float
@@ -68,113 +69,129 @@ class ReadHolder:
 
 @frozen
 class Stand:
-    """A znode of ours is to be put into the queue."""
+    """This request adds a znode for this scheduler to the queue."""
 
 
 class Refused(EtcdMesosError):
-    """ZooKeeper has answered, and does not do what it was asked for."""
+    """ZooKeeper is reachable, but has rejected a request."""
 
 
 Question = ListContenders | ReadSession | ReadHolder | Stand
 Look = Generator[Question, Any, T]
-"""Yields questions and is sent their answers.  An EtcdMesosError is thrown in where there is
-none."""
+"""This generator yields requests, and is sent their responses.  If a request fails, the adapter
+throws an EtcdMesosError into it."""
 
 
 def queue_of(names: Iterable[str]) -> list[str]:
     """Return the contenders' znodes among `names`, in the order in which they are elected."""
-    standing = (name for name in names if name[-_SEQUENCE_DIGITS:].isdecimal())
-    return sorted(standing, key=lambda name: int(name[-_SEQUENCE_DIGITS:]))
+    sequential = (name for name in names if name[-_SEQUENCE_DIGITS:].isdecimal())
+    return sorted(sequential, key=lambda name: int(name[-_SEQUENCE_DIGITS:]))
 
 
 @define(eq=False)
 class Election:
-    """One scheduler's part.
+    """An instance takes part in the election for one scheduler, and posts these events.
 
-    Posts LeadershipGained when first in the queue; LeadershipSuspended when ZooKeeper could not be
-    asked, at the latest half the session's time-out after the last answer; LeadershipLost when the
-    session expired, or its time-out has passed since the question that was last answered (nobody
-    can be elected sooner), also when this process stood still meanwhile.  In between
-    LeadershipGained again.  LeaderSeen names another holder at each change.  Who does not lead and
-    is refused by ZooKeeper gets LeadershipLost, as nobody else would tell that it never will.
+    - LeadershipGained: the scheduler is first in the queue, or is confirmed after a suspension.
+    - LeadershipSuspended: ZooKeeper does not respond to the active scheduler.  This is posted at
+      most half a session timeout after the last response.
+    - LeadershipLost: the session has expired, or a session timeout has passed since the last
+      successful poll began, even if this process was stalled.  No other scheduler can be elected
+      sooner.  A standby gets this event if ZooKeeper rejects its requests, because nothing else
+      would show that it can never become active.
+    - LeaderSeen: another scheduler is active.  This is posted whenever its name changes.
     """
 
     _name: str
-    """What the names of our znodes begin with, and nobody else's."""
+    """The names of this scheduler's znodes, and of no others, start with this prefix."""
     _timeout: Callable[[], float]
-    """After how many seconds without a word our session expires."""
+    """This returns the session timeout in seconds."""
     _session: Callable[[], int | None]
-    """Our session, None while there is no connection."""
+    """This returns the current session's ID, or None while there is no connection."""
     _clock: Clock
     _post: Post[Event]
     unanswered: str = ""
-    """Why ZooKeeper cannot be asked; "" while it answers."""
-    _held_in: int | None = None
-    """The session in which leadership was gained and not lost since."""
+    """The last poll failed with this error.  It is "" while ZooKeeper responds."""
+    _leading_session: int | None = None
+    """Leadership was gained in this session.  It is None while this scheduler does not lead."""
     _suspended: bool = False
-    _heard_at: float = 0.0
-    """When the last question was asked that was answered."""
-    _holder: str | None = None
+    _confirmed_at: float = 0.0
+    """The last successful poll began at this time."""
+    _other_leader: str | None = None
+    """The last LeaderSeen event named this scheduler."""
 
     def look(self) -> Look[float]:
-        """Look how the queue stands; returns after how many seconds to look again."""
-        asked_at = self._clock()
-        # Before anything is asked: we may have stood still since the last look.
-        self._give_up_if_too_late(asked_at)
+        """Poll the queue once, post what changed, and return the seconds until the next poll."""
+        started_at = self._clock()
+        # Check this before any request: the process may have been stalled since the last poll.
+        self._lose_leadership_if_expired(started_at)
         try:
-            again = yield from self._look_at_queue(asked_at)
+            repeat_now = yield from self._check_queue(started_at)
         except EtcdMesosError as error:
             reason = str(error)
-            if isinstance(error, Refused) and self._held_in is None and reason != self.unanswered:
+            if (
+                isinstance(error, Refused)
+                and self._leading_session is None
+                and reason != self.unanswered
+            ):
                 self._post(LeadershipLost(reason=reason))
-            self._suspend(reason)
-            again = False
-        return 0.0 if again else self._pause()
+            self._handle_poll_failure(reason)
+            repeat_now = False
+        return 0.0 if repeat_now else self._poll_delay()
 
-    def _pause(self) -> float:
-        period = self._timeout() / _LOOKS_PER_TIMEOUT
-        if self._held_in is None:
-            return period
-        return min(period, max(0.0, self._deadline - self._clock()))
+    def _poll_delay(self) -> float:
+        """Return the seconds until the next poll, which is no later than leadership expires."""
+        interval = self._timeout() / _POLLS_PER_SESSION_TIMEOUT
+        if self._leading_session is None:
+            return interval
+        return min(interval, max(0.0, self._leadership_deadline - self._clock()))
 
     @property
-    def _deadline(self) -> float:
-        return self._heard_at + self._timeout()
+    def _leadership_deadline(self) -> float:
+        """Return the earliest time at which ZooKeeper can expire the session."""
+        return self._confirmed_at + self._timeout()
 
-    def _limit(self) -> float:
-        """Seconds for one question: a holder has to know soon that there is no answer."""
-        limit = self._timeout() / (_LOOKS_PER_TIMEOUT / 2)
-        if self._held_in is None:
-            return limit
-        return max(0.0, min(limit, self._deadline - self._clock()))
+    def _request_timeout(self) -> float:
+        """Return the timeout of one request: two poll intervals, or until leadership expires.
 
-    def _look_at_queue(self, asked_at: float) -> Look[bool]:
-        """Whether to look again at once."""
-        names: list[str] = yield ListContenders(self._limit())
+        It is short because the active scheduler must notice soon that ZooKeeper does not respond.
+        """
+        timeout = self._timeout() / (_POLLS_PER_SESSION_TIMEOUT / 2)
+        if self._leading_session is None:
+            return timeout
+        return max(0.0, min(timeout, self._leadership_deadline - self._clock()))
+
+    def _check_queue(self, started_at: float) -> Look[bool]:
+        """Join the queue if necessary, and see who leads.  Return whether to poll again at once."""
+        names: list[str] = yield ListContenders(self._request_timeout())
         queue = queue_of(names)
-        own = [name for name in queue if name.startswith(self._name)]
-        session, mine = yield from self._find_mine(own)
-        if self._held_in is not None and (mine is None or session != self._held_in):
-            self._lose("its session with ZooKeeper expired, or its election znode was deleted")
-        if mine is None:
+        candidates = [name for name in queue if name.startswith(self._name)]
+        session, own_znode = yield from self._find_own_znode(candidates)
+        if self._leading_session is not None and (
+            own_znode is None or session != self._leading_session
+        ):
+            self._lose_leadership(
+                "its session with ZooKeeper expired, or its election znode was deleted"
+            )
+        if own_znode is None:
             yield Stand()
             return True
-        self._heard_at, self.unanswered = asked_at, ""
-        if queue[0] == mine:
-            self._hold(session)
+        self._confirmed_at, self.unanswered = started_at, ""
+        if queue[0] == own_znode:
+            self._gain_leadership(session)
             return False
-        return not (yield from self._see(queue[0]))
+        return not (yield from self._identify_leader(queue[0]))
 
-    def _find_mine(self, own: list[str]) -> Look[tuple[int, str | None]]:
-        """(our session, the first of `own` that lives in it).
+    def _find_own_znode(self, candidates: list[str]) -> Look[tuple[int, str | None]]:
+        """Return the current session, and the first znode in `candidates` that it owns, or None.
 
-        A server that is behind may still show what an expired session left.
+        The name is not enough: a server that lags may still list the znode of an expired session.
         """
-        for name in own:
-            lives_in = yield ReadSession(name, self._limit())
-            # Asked for after the answer: what was answered in an earlier session does not count.
+        for name in candidates:
+            owner_session = yield ReadSession(name, self._request_timeout())
+            # Read the session after the response, because it may have expired during the request.
             session = self._connected_session()
-            if lives_in == session:
+            if owner_session == session:
                 return session, name
         return self._connected_session(), None
 
@@ -184,39 +201,42 @@ class Election:
             raise EtcdMesosError("the connection to ZooKeeper was lost")
         return session
 
-    # What comes of it
-
-    def _hold(self, session: int) -> None:
-        if self._held_in is not None and not self._suspended:
+    def _gain_leadership(self, session: int) -> None:
+        """Post LeadershipGained, unless this scheduler already leads and is not suspended."""
+        if self._leading_session is not None and not self._suspended:
             return
-        self._held_in, self._suspended, self._holder = session, False, None
+        self._leading_session, self._suspended, self._other_leader = session, False, None
         self._post(LeadershipGained())
 
-    def _see(self, first: str) -> Look[bool]:
-        """Whether the holder could be named; it may be gone just now."""
-        holder: str | None = yield ReadHolder(first, self._limit())
-        if holder is None:
+    def _identify_leader(self, first_znode: str) -> Look[bool]:
+        """Read which other scheduler is first in the queue, and post LeaderSeen if it has changed.
+
+        Return False if its znode has just disappeared.
+        """
+        leader: str | None = yield ReadHolder(first_znode, self._request_timeout())
+        if leader is None:
             return False
-        if self._held_in is not None:
-            self._lose("another scheduler is ahead of it in the election queue")
-        if holder != self._holder:
-            self._holder = holder
-            self._post(LeaderSeen(holder=holder))
+        if self._leading_session is not None:
+            self._lose_leadership("another scheduler is ahead of it in the election queue")
+        if leader != self._other_leader:
+            self._other_leader = leader
+            self._post(LeaderSeen(holder=leader))
         return True
 
-    def _suspend(self, reason: str) -> None:
+    def _handle_poll_failure(self, reason: str) -> None:
+        """Remember the error.  If this scheduler leads, suspend or give up its leadership."""
         self.unanswered = reason
-        if self._held_in is None:
+        if self._leading_session is None:
             return
         if not self._suspended:
             self._suspended = True
             self._post(LeadershipSuspended(reason=reason))
-        self._give_up_if_too_late(self._clock())
+        self._lose_leadership_if_expired(self._clock())
 
-    def _give_up_if_too_late(self, now: float) -> None:
-        if self._held_in is not None and now >= self._deadline:
-            self._lose(f"no answer from ZooKeeper for {self._timeout():g} s")
+    def _lose_leadership_if_expired(self, now: float) -> None:
+        if self._leading_session is not None and now >= self._leadership_deadline:
+            self._lose_leadership(f"no answer from ZooKeeper for {self._timeout():g} s")
 
-    def _lose(self, reason: str) -> None:
-        self._held_in, self._suspended, self._holder = None, False, None
+    def _lose_leadership(self, reason: str) -> None:
+        self._leading_session, self._suspended, self._other_leader = None, False, None
         self._post(LeadershipLost(reason=reason))

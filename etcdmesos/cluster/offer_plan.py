@@ -1,4 +1,8 @@
-"""The plan for offers: decline what is not needed, and request offers only while some are."""
+"""This planner decides which offers to keep, and whether Mesos should send offers at all.
+
+Other frameworks cannot use an offer that this scheduler holds.  So it declines every offer that it
+does not need, holds none for long, and suppresses offers while it needs none.
+"""
 
 from __future__ import annotations
 
@@ -24,166 +28,192 @@ from etcdmesos.cluster.volumes import offers_wanted
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of
 
-SOON_WANTED = 1.0
-"""Seconds for which Mesos does not repeat an offer that will be of use in a moment."""
-NO_PLACE_FIRST, NO_PLACE_AGAIN = 30.0, 300.0
-"""Seconds without a place for a member before the master's state is read, and before it is read
-again: it may have hundreds of megabytes."""
+SHORT_REFUSAL_SECONDS = 1.0
+"""If a declined offer will soon be needed, Mesos is asked to withhold it only for this long."""
+FIRST_DIAGNOSIS_SECONDS, DIAGNOSIS_INTERVAL_SECONDS = 30.0, 300.0
+"""While a new member cannot be placed, the master's state is read after the first delay, and then
+at this interval.  It is long because the state can have hundreds of megabytes."""
 
 
 def plan_offers(context: Context) -> Context:
-    """Decline offers that are not needed; suppress or revive all offers."""
+    """Decline the offers that are not needed, and suppress or revive offers as needed."""
     if not context.model.mesos.subscribed:
         return context
-    wanted = _wanted(context.model, context.now)
-    hosts = frozenset(member.host for member in due(context.model, context.now))
-    asks = wanted or bool(hosts) or offers_wanted(context.model, context.now)
-    asks = asks or leftovers.offers_wanted(context.model, context.now)
-    if wanted == (context.model.offer_search.room_wanted_since is None):
-        context = context.update_offer_search(room_wanted_since=context.now if wanted else None)
-    context = _ask_again(_give_back(context, wanted, hosts), hosts)
-    return _ask_why(_suppress_or_revive(context, asks))
+    placing = _new_member_needs_offers(context.model, context.now)
+    restart_hosts = frozenset(member.host for member in due(context.model, context.now))
+    needs_offers = placing or bool(restart_hosts) or offers_wanted(context.model, context.now)
+    needs_offers = needs_offers or leftovers.offers_wanted(context.model, context.now)
+    if placing == (context.model.offer_search.room_wanted_since is None):
+        context = context.update_offer_search(room_wanted_since=context.now if placing else None)
+    context = _revive_for_restarts(_decline_offers(context, placing, restart_hosts), restart_hosts)
+    return _diagnose_missing_offers(_suppress_or_revive(context, needs_offers))
 
 
-def _ask_why(context: Context) -> Context:
-    """While a living cluster finds no place, read which agents the master does not offer at all."""
+def _diagnose_missing_offers(context: Context) -> Context:
+    """Read the master's state now and then while a running cluster cannot place a new member.
+
+    The status uses it to explain which agents the master does not offer at all.
+    """
     mesos, now = context.model.mesos, context.now
     if not place_wanted(context.model, now):
-        at = None
+        read_at = None
     elif mesos.ask_why_at is None:
-        at = now + NO_PLACE_FIRST
+        read_at = now + FIRST_DIAGNOSIS_SECONDS
     elif now < mesos.ask_why_at:
-        at = mesos.ask_why_at
+        read_at = mesos.ask_why_at
     else:
-        at, context = now + NO_PLACE_AGAIN, context.ask(ReadMasterState(subscription=mesos.number))
-    if at != mesos.ask_why_at:
-        context = context.update(mesos=evolve(mesos, ask_why_at=at))
-    return context if at is None else context.wake_by(at)
+        read_at, context = (
+            now + DIAGNOSIS_INTERVAL_SECONDS,
+            context.ask(ReadMasterState(subscription=mesos.number)),
+        )
+    if read_at != mesos.ask_why_at:
+        context = context.update(mesos=evolve(mesos, ask_why_at=read_at))
+    return context if read_at is None else context.wake_by(read_at)
 
 
-def _wanted(model: Model, now: float) -> bool:
-    """Whether an offer of any agent would be used now for a new member."""
+def _new_member_needs_offers(model: Model, now: float) -> bool:
+    """Return whether an offer from any agent could be used for a new member now."""
     if model.phase == "recovering":
-        # Keep those that came with the subscription for a moment: a new cluster may need them, or
-        # volumes may have to be destroyed there.
-        fresh = all(now < _held_until(model, offer_id) for offer_id in model.offers)
-        undecided = not model.store.loaded or gathering(model, now)
-        return undecided and fresh and not model.mesos.suppressed
+        # Briefly keep the offers that came with the subscription: a new cluster may need them, or
+        # volumes may have to be destroyed on those agents.
+        none_overdue = all(now < _hold_deadline(model, offer_id) for offer_id in model.offers)
+        may_need_offers = not model.store.loaded or gathering(model, now)
+        return may_need_offers and none_overdue and not model.mesos.suppressed
     if model.record.uninstalling:
         return False
     return (gathering(model, now) and not new_cluster_blocker(model)) or place_wanted(model, now)
 
 
-def _held_until(model: Model, offer_id: str) -> float:
-    """When an offer is declined at the latest."""
-    settings, since = model.settings, model.offers[offer_id].since
+def _hold_deadline(model: Model, offer_id: str) -> float:
+    """Return the time at which a held offer is declined if it is still unused."""
+    settings, received_at = model.settings, model.offers[offer_id].since
     if offer_id in model.reserved_offers():
-        return since + settings.place_limit
-    return since + (settings.gang_limit if model.phase == "recovering" else settings.elsewhere)
+        return received_at + settings.place_limit
+    return received_at + (
+        settings.gang_limit if model.phase == "recovering" else settings.elsewhere
+    )
 
 
-def _give_back(context: Context, wanted: bool, hosts: Collection[str]) -> Context:
-    """Decline offers that can't be used, that were held for too long, or that could not be declined
-    before.  Those of `hosts` are kept: members will be restarted on their data there."""
-    staying = _staying(context) if wanted and context.model.offers else []
-    crowded = _crowded(context.model) if wanted else {}
-    ruled_out = _ruled_out(context, staying, crowded) if wanted else {}
+def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
+    """Decline the offers that are unusable or were held too long, and retry failed declines.
+
+    `placing` says whether a new member needs an offer.  Offers from `restart_hosts` count as
+    usable, because members will restart with their data there.
+    """
+    staying = _staying_members(context) if placing and context.model.offers else []
+    crowded = _crowded_agents(context.model) if placing else {}
+    ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
     search = context.model.offer_search
     if (ruled_out, crowded) != (search.ruled_out, search.crowded):
         context = context.update_offer_search(ruled_out=ruled_out, crowded=crowded)
     model, settings = context.model, context.model.settings
     if not model.offers and not model.unreturned:
         return context
-    late = [i for i, at in model.unreturned.items() if at <= context.now]
-    waiting = without(model.unreturned, *late)
+    due_retries = [offer_id for offer_id, at in model.unreturned.items() if at <= context.now]
+    later_retries = without(model.unreturned, *due_retries)
     unreserved = without(model.offers, *model.reserved_offers())
-    useless = [
-        i
-        for i, held in unreserved.items()
-        if held.offer.address not in hosts and not (wanted and _may_serve(model, i, staying))
+    unusable = [
+        offer_id
+        for offer_id, held in unreserved.items()
+        if held.offer.address not in restart_hosts
+        and not (placing and _may_host_new_member(model, offer_id, staying))
     ]
-    overdue = [i for i in model.offers if context.now >= _held_until(model, i)]
-    held = without(model.offers, *useless, *overdue)
-    again = [*waiting.values(), *(_held_until(model, i) for i in held)]
-    if again:
-        context = context.wake_by(min(again))
-    unwanted = tuple(dict.fromkeys([*late, *useless, *overdue]))
-    if not unwanted:
+    overdue = [
+        offer_id for offer_id in model.offers if context.now >= _hold_deadline(model, offer_id)
+    ]
+    kept = without(model.offers, *unusable, *overdue)
+    deadlines = [*later_retries.values(), *(_hold_deadline(model, offer_id) for offer_id in kept)]
+    if deadlines:
+        context = context.wake_by(min(deadlines))
+    to_decline = tuple(dict.fromkeys([*due_retries, *unusable, *overdue]))
+    if not to_decline:
         return context
     # Once this scheduler has recovered, it may need these agents for volumes or leftovers.
-    volumes = model.record.uninstalling or model.record.volumes_left or model.record.leftovers
-    refuse = SOON_WANTED if volumes and model.phase == "recovering" else settings.refuse
-    return context.update(offers=held, unreturned=waiting).emit(
-        Decline(offer_ids=unwanted, refuse_seconds=refuse)
+    needed_soon = model.record.uninstalling or model.record.volumes_left or model.record.leftovers
+    refuse_seconds = (
+        SHORT_REFUSAL_SECONDS if needed_soon and model.phase == "recovering" else settings.refuse
+    )
+    return context.update(offers=kept, unreturned=later_retries).emit(
+        Decline(offer_ids=to_decline, refuse_seconds=refuse_seconds)
     )
 
 
-def _ask_again(context: Context, hosts: frozenset[str]) -> Context:
-    """Request offers again when members are to be restarted on `hosts`: Mesos does not repeat
-    offers that were declined just before."""
+def _revive_for_restarts(context: Context, restart_hosts: frozenset[str]) -> Context:
+    """Revive offers when a member becomes due for a restart on a host that was not awaited yet.
+
+    Otherwise Mesos would withhold that host's offer for a while if it was just declined.
+    """
     model = context.model
-    if hosts == model.offer_search.awaited_hosts:
+    if restart_hosts == model.offer_search.awaited_hosts:
         return context
-    more = hosts - model.offer_search.awaited_hosts
-    context = context.update_offer_search(awaited_hosts=hosts)
-    return context.emit(Revive()) if more and model.mesos.suppressed is False else context
+    new_hosts = restart_hosts - model.offer_search.awaited_hosts
+    context = context.update_offer_search(awaited_hosts=restart_hosts)
+    return context.emit(Revive()) if new_hosts and model.mesos.suppressed is False else context
 
 
-def _suppress_or_revive(context: Context, wanted: bool) -> Context:
+def _suppress_or_revive(context: Context, needs_offers: bool) -> Context:
+    """Tell Mesos to start or stop sending offers, unless it already does what is needed."""
     mesos = context.model.mesos
-    if mesos.suppressed is (not wanted):
+    # `suppressed` is None after a failed call.  That matches neither case, so the call is repeated.
+    if mesos.suppressed is (not needs_offers):
         return context
     if context.now < mesos.suppress_at:
         return context.wake_by(mesos.suppress_at)
-    return context.update(mesos=evolve(mesos, suppressed=not wanted)).emit(
-        Revive() if wanted else Suppress()
+    return context.update(mesos=evolve(mesos, suppressed=not needs_offers)).emit(
+        Revive() if needs_offers else Suppress()
     )
 
 
-def _staying(context: Context) -> list[Member]:
-    """The members that constraints apply to.
+def _staying_members(context: Context) -> list[Member]:
+    """Return the members that count when an offer is checked against the placement constraints.
 
-    Not those being replaced: an offer that is declined because of them may not be repeated in time.
+    Members that are being replaced do not count.  If an offer were declined because of them, Mesos
+    might not repeat it in time for the replacement.
     """
     model = context.model
-    ailing = reasons_to_replace(model, context.now)
+    to_replace = reasons_to_replace(model, context.now)
     return [
         member
         for member in model.record.members
         if member.name not in model.places
-        and member.name not in ailing
+        and member.name not in to_replace
         and not member.leaves_alone
         and member.outside is None
     ]
 
 
-def _crowded(model: Model) -> Mapping[str, tuple[str, ...]]:
-    """By agent, the former members whose data made its present or last offer too small."""
+def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
+    """Return, by agent ID, the former members whose data made its latest offer too small."""
     offers = [held.offer for held in model.offers.values()]
     crowded = without(model.offer_search.crowded, *(offer.agent_id for offer in offers))
-    for agent in placement.lacking(offers, model.settings):
-        if names := crowding(model, [offer for offer in offers if offer.agent_id == agent]):
-            crowded[agent] = names
+    for agent_id in placement.lacking(offers, model.settings):
+        if names := crowding(model, [offer for offer in offers if offer.agent_id == agent_id]):
+            crowded[agent_id] = names
     return crowded
 
 
-def _ruled_out(
+def _ruled_out_agents(
     context: Context, staying: Sequence[Member], crowded: Collection[str]
 ) -> Mapping[str, str]:
-    """By agent, why its present or last offer can't be used, in words."""
+    """Return, by agent ID, a phrase that says why its latest offer does not suit a new member."""
     model, settings = context.model, context.model.settings
     offers = [held.offer for held in model.offers.values()]
-    more, unix = model.record.target_size - len(staying) > 1, model.unix_time(context.now)
-    small = placement.lacking(offers, settings)
+    more_to_come, unix_now = (
+        model.record.target_size - len(staying) > 1,
+        model.unix_time(context.now),
+    )
+    shortages = placement.lacking(offers, settings)
     ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:
-        broken = first_violated(settings.constraints, offer, staying, more_to_come=more)
-        reason = small.get(offer.agent_id) or str(broken or "")
+        violated = first_violated(settings.constraints, offer, staying, more_to_come=more_to_come)
+        reason = shortages.get(offer.agent_id) or str(violated or "")
         if offer.agent_id in crowded:
             reason = "the data of former members"
-        elif offer.agent_id in small and (other := _reserved_by_another(offer, model.record)):
-            reason = f"what framework {other} has reserved"
-        if goes_down(model, offer.unavailability, unix):
+        elif offer.agent_id in shortages and (
+            framework_id := _other_reserving_framework(offer, model.record)
+        ):
+            reason = f"what framework {framework_id} has reserved"
+        if goes_down(model, offer.unavailability, unix_now):
             reason = MAINTENANCE
         if reason:
             ruled_out[offer.agent_id] = reason
@@ -192,20 +222,24 @@ def _ruled_out(
     return ruled_out
 
 
-def _reserved_by_another(offer: Offer, record: Record) -> str:
-    """The framework that has reserved some of `offer` for a member of a cluster, and is not ours;
-    "" for none.  That stays when Mesos removes a framework."""
-    claims = (claim for one in offer.resources if (claim := claim_of(one)) is not None)
-    return next((c.framework_id for c in claims if c.framework_id != record.framework_id), "")
+def _other_reserving_framework(offer: Offer, record: Record) -> str:
+    """Return the ID of another framework that has reserved part of `offer` for a member, or "".
+
+    Such a reservation remains even after Mesos has removed that framework.
+    """
+    claims = (claim for resource in offer.resources if (claim := claim_of(resource)) is not None)
+    return next(
+        (claim.framework_id for claim in claims if claim.framework_id != record.framework_id), ""
+    )
 
 
-def _may_serve(model: Model, offer_id: str, staying: Sequence[Member]) -> bool:
-    """Whether another member may run on the agent, and has room there."""
+def _may_host_new_member(model: Model, offer_id: str, staying: Sequence[Member]) -> bool:
+    """Return whether a new member is allowed on the offer's agent, and would fit there."""
     if not model.store.loaded:
-        return True  # who runs where is not certain yet
+        return True  # It is not known yet where the members run.
     agent_id = model.offers[offer_id].offer.agent_id
-    there = (*staying, *leaving(model.record))
-    occupied = any(member.agent_id == agent_id for member in there)
+    placed_members = (*staying, *leaving(model.record))
+    occupied = any(member.agent_id == agent_id for member in placed_members)
     if occupied and model.settings.single_instance_per_agent:
         return False
     return (

@@ -1,4 +1,8 @@
-"""How commands ended that did not end in an observation."""
+"""These handlers apply a command's result: CommandDone, CommandFailed or CommandUnknown.
+
+A command that reads something, such as a probe, reports its success with an event of its own, which
+`observe/` handles.  Only its failure arrives here.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +20,9 @@ from etcdmesos.cluster.backups.survey import take_survey_failure
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
-from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
+from etcdmesos.cluster.defrag.running import take_defrag_outcome
 from etcdmesos.cluster.health.probes import next_probe_at
-from etcdmesos.cluster.membership.leader_transfer import take_handover_outcome as handover_settled
+from etcdmesos.cluster.membership.leader_transfer import take_handover_outcome
 from etcdmesos.cluster.migration.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
 from etcdmesos.cluster.observe.store import uninstalled
@@ -26,7 +30,7 @@ from etcdmesos.cluster.observe.tasks import explain_end, take_silence
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.reseed.newer import take_search_failure
 from etcdmesos.cluster.reseed.quorum_watch import stop_watching
-from etcdmesos.cluster.restore.observe import take_restore_outcome as restore_settled
+from etcdmesos.cluster.restore.observe import take_restore_outcome
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink
@@ -39,147 +43,166 @@ OUTCOMES = (e.CommandDone, e.CommandFailed, e.CommandUnknown)
 
 
 def take_outcome(context: Context) -> Context:
-    """Note how a command ended that did not end in an observation."""
+    """Pass a command's result to the handler for that type of command, if there is one."""
     event = context.event
     assert isinstance(event, OUTCOMES)
-    take_backup_outcome = _SETTLES.get(type(event.command))
-    return context if take_backup_outcome is None else take_backup_outcome(context, event.command)
+    handler = _RESULT_HANDLERS.get(type(event.command))
+    return context if handler is None else handler(context, event.command)
 
 
-def _reason(context: Context) -> str:
+def _error_message(context: Context) -> str:
+    """Return why the event's command failed or has an unknown result, or "" if it succeeded."""
     return getattr(context.event, "reason", "")
 
 
-def _member_probe_failed(context: Context, command: c.Command) -> Context:
+def _handle_member_probe_failure(context: Context, command: c.Command) -> Context:
+    """Record that a member did not answer its probe, and schedule the next probe."""
     assert isinstance(command, c.ProbeMember)
     view = context.model.view(command.member)
-    if refuses(_reason(context)):
-        return _member_refused(context, command.member, view)
-    since = context.now if view.failing_since is None else view.failing_since
-    failed = evolve(
+    if refuses(_error_message(context)):
+        return _handle_probe_denied(context, command.member, view)
+    failing_since = context.now if view.failing_since is None else view.failing_since
+    failed_view = evolve(
         view,
-        failing_since=since,
-        failure=_reason(context),
+        failing_since=failing_since,
+        failure=_error_message(context),
         refusal="",
-        probe_at=next_probe_at(context.model, command.member, context.now, since),
+        probe_at=next_probe_at(context.model, command.member, context.now, failing_since),
     )
-    context = context.update(views={**context.model.views, command.member: failed})
+    context = context.update(views={**context.model.views, command.member: failed_view})
     member = context.model.record.member(command.member)
     return context if member is None else take_silence(context, member)
 
 
-def _member_refused(context: Context, member: str, view: MemberView) -> Context:
-    """It lives, and says no more than that."""
-    refusing = evolve(
+def _handle_probe_denied(context: Context, name: str, view: MemberView) -> Context:
+    """Record that a probe of the member failed because a login or a certificate was rejected.
+
+    This does not count as silence: the member is alive, although its health is unknown.
+    """
+    denied_view = evolve(
         view,
         failing_since=None,
         failure="",
-        refusal=_reason(context),
-        probe_at=next_probe_at(context.model, member, context.now),
+        refusal=_error_message(context),
+        probe_at=next_probe_at(context.model, name, context.now),
     )
-    return context.update(views={**context.model.views, member: refusing})
+    return context.update(views={**context.model.views, name: denied_view})
 
 
-def _not_signed(context: Context, _command: c.Command) -> Context:
-    """Its executor asks again."""
-    return context.update(uncertified=_reason(context))
+def _handle_signing_failure(context: Context, _command: c.Command) -> Context:
+    """Keep the error for the status.  The executor repeats its request for a certificate."""
+    return context.update(uncertified=_error_message(context))
 
 
-def _progress_probe_failed(context: Context, _command: c.Command) -> Context:
+def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Context:
+    """Record that etcd did not commit the test write, and schedule another via the next member."""
     progress = context.model.progress
-    since = context.now if progress.failing_since is None else progress.failing_since
-    failed = evolve(
+    failing_since = context.now if progress.failing_since is None else progress.failing_since
+    failed_view = evolve(
         progress,
-        failing_since=since,
-        failure=_reason(context),
-        probe_at=next_probe_at(context.model, "", context.now, since),
+        failing_since=failing_since,
+        failure=_error_message(context),
+        probe_at=next_probe_at(context.model, "", context.now, failing_since),
         tries=progress.tries + 1,
     )
-    return context.update(progress=failed)
+    return context.update(progress=failed_view)
 
 
-def _state_not_read(context: Context, command: c.Command) -> Context:
+def _handle_master_state_failure(context: Context, command: c.Command) -> Context:
+    """Schedule another attempt to read the master's state."""
     assert isinstance(command, c.ReadMasterState)
     if command.subscription != context.model.mesos.number:
-        return context  # this subscription has asked for itself
-    new = not (context.model.mesos.subscribed or context.model.record.framework_id)
-    if new and not context.model.store.rebuilding:
-        return not_subscribed(context, _reason(context))
+        return context  # An earlier subscription sent this request.  The current one sends its own.
+    # A new framework reads the state before it subscribes, so this counts as a failed subscription.
+    unregistered = not (context.model.mesos.subscribed or context.model.record.framework_id)
+    if unregistered and not context.model.store.rebuilding:
+        return not_subscribed(context, _error_message(context))
     mesos = context.model.mesos
-    again = context.now + mesos.state_wait
-    return context.update(mesos=evolve(mesos, read_state_at=again))
+    retry_at = context.now + mesos.state_wait
+    return context.update(mesos=evolve(mesos, read_state_at=retry_at))
 
 
-def _last_words_not_read(context: Context, command: c.Command) -> Context:
+def _handle_stderr_read_failure(context: Context, command: c.Command) -> Context:
+    """Add to a failed task's status that its executor's stderr could not be read."""
     assert isinstance(command, c.ReadLastWords)
-    said = f"its stderr cannot be read: {_reason(context)}"
-    return explain_end(context, command.member, command.status, said)
+    explanation = f"its stderr cannot be read: {_error_message(context)}"
+    return explain_end(context, command.member, command.status, explanation)
 
 
-def _launch_settled(context: Context, command: c.Command) -> Context:
-    """A launch that certainly did not happen is a dead task; an unknown one is for
-    reconciliation."""
+def _handle_launch_result(context: Context, command: c.Command) -> Context:
+    """Mark the tasks as dropped if their launch failed, or ask Mesos if its result is unknown."""
     assert isinstance(command, c.Launch)
     if isinstance(context.event, e.CommandDone):
         return context
-    context = _return_later(context, command.offer_ids)
+    context = _decline_later(context, command.offer_ids)
     if isinstance(context.event, e.CommandUnknown):
-        ours = (t for t in command.tasks if context.model.record.owner(t.id) is not None)
-        ids = [t.id for t in ours if not context.model.known_dead(t.id)]
-        return context.update(mesos=context.model.mesos.asking_for(ids, context.now))
-    refused = {
+        recorded = (
+            task for task in command.tasks if context.model.record.owner(task.id) is not None
+        )
+        task_ids = [task.id for task in recorded if not context.model.known_dead(task.id)]
+        return context.update(mesos=context.model.mesos.asking_for(task_ids, context.now))
+    dropped = {
         task.id: TaskStatus(
             task_id=task.id,
             agent_id=task.agent_id,
             state=TaskState.DROPPED,
-            message=f"never launched: {_reason(context)}",
+            message=f"never launched: {_error_message(context)}",
         )
         for task in command.tasks
     }
     record = context.model.record
-    for status in refused.values():
+    for status in dropped.values():
         record = record.with_end(status.task_id, status.state.value)
-    return context.update(tasks={**context.model.tasks, **refused}, record=record)
+    return context.update(tasks={**context.model.tasks, **dropped}, record=record)
 
 
-def _return_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
-    """Offers that a call did not use or give back are held by us in the master's eyes, and would
-    come to nobody any more.  To give back one that is void does no harm."""
-    at = context.now + context.model.settings.reconcile_first
-    return context.update(unreturned={**context.model.unreturned, **dict.fromkeys(offer_ids, at)})
+def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
+    """Schedule a DECLINE for offers that a failed call should have used or declined.
+
+    The master may still count them as ours, and would never offer their resources again.  Declining
+    an offer that is no longer valid is harmless.
+    """
+    decline_at = context.now + context.model.settings.reconcile_first
+    return context.update(
+        unreturned={**context.model.unreturned, **dict.fromkeys(offer_ids, decline_at)}
+    )
 
 
-def _destruction_settled(context: Context, command: c.Command) -> Context:
-    """What was not asked for is asked for again when it is offered."""
+def _handle_destroy_volumes_result(context: Context, command: c.Command) -> Context:
+    """After a failure, arrange for the volumes to be destroyed when they are next offered."""
     assert isinstance(command, c.DestroyVolumes)
     if isinstance(context.event, e.CommandDone):
         return context
-    owners = {volume_id(one).partition(".")[0] for one in command.volumes}
-    left = tuple(
-        evolve(one, asked=0.0) if one.member in owners else one
-        for one in context.model.record.volumes_left
+    member_names = {volume_id(volume).partition(".")[0] for volume in command.volumes}
+    volumes = tuple(
+        evolve(volume, asked=0.0) if volume.member in member_names else volume
+        for volume in context.model.record.volumes_left
     )
-    return _return_later(context.update_record(volumes_left=left), command.offer_ids)
+    return _decline_later(context.update_record(volumes_left=volumes), command.offer_ids)
 
 
-def _decline_settled(context: Context, command: c.Command) -> Context:
+def _handle_decline_result(context: Context, command: c.Command) -> Context:
+    """Retry a DECLINE that may not have reached the master."""
     assert isinstance(command, c.Decline)
     if isinstance(context.event, e.CommandDone):
         return context
-    return _return_later(context, command.offer_ids)
+    return _decline_later(context, command.offer_ids)
 
 
-def _reconcile_settled(context: Context, command: c.Command) -> Context:
-    """Questions about recorded tasks are repeated anyway; the one for all tasks is asked again."""
+def _handle_reconcile_result(context: Context, command: c.Command) -> Context:
+    """Retry a failed RECONCILE of all tasks soon.  One that names tasks is repeated anyway."""
     assert isinstance(command, c.Reconcile)
     if isinstance(context.event, e.CommandDone) or command.tasks:
         return context
-    again = context.now + context.model.settings.reconcile_first
-    return context.update(mesos=evolve(context.model.mesos, reconcile_all_at=again))
+    retry_at = context.now + context.model.settings.reconcile_first
+    return context.update(mesos=evolve(context.model.mesos, reconcile_all_at=retry_at))
 
 
-def _suppress_failed(context: Context, _command: c.Command) -> Context:
-    """What holds is not known: an earlier call of the other kind may have failed, too."""
+def _handle_suppress_result(context: Context, _command: c.Command) -> Context:
+    """After a failed SUPPRESS or REVIVE, mark it as unknown whether Mesos sends offers, and retry.
+
+    The previous state cannot be assumed, because the call that set it may have failed too.
+    """
     if isinstance(context.event, e.CommandDone):
         return context
     mesos = evolve(
@@ -190,118 +213,138 @@ def _suppress_failed(context: Context, _command: c.Command) -> Context:
     return context.update(mesos=mesos)
 
 
-def _revive_settled(context: Context, command: c.Command) -> Context:
-    """Without offers no member could be restarted on its data, so that time does not count towards
-    a reseed."""
+def _handle_revive_result(context: Context, command: c.Command) -> Context:
+    """Retry a failed REVIVE, and reset the timer that leads to an automatic reseed.
+
+    Without offers no member could restart with its data, so that time must not count.
+    """
     if isinstance(context.event, e.CommandDone):
         return context
-    return stop_watching(_suppress_failed(context, command))
+    return stop_watching(_handle_suppress_result(context, command))
 
 
-def _subscribe_failed(context: Context, _command: c.Command) -> Context:
+def _handle_subscribe_result(context: Context, _command: c.Command) -> Context:
+    """Schedule another SUBSCRIBE after a failure, unless the scheduler is subscribed by now."""
     if isinstance(context.event, e.CommandDone) or context.model.mesos.subscribed:
         return context
-    return not_subscribed(context, _reason(context))
+    return not_subscribed(context, _error_message(context))
 
 
-def _listing_failed(context: Context, _command: c.Command) -> Context:
-    again = context.now + context.model.settings.change_first
-    view = evolve(context.model.membership, ask_at=again, failure=_reason(context))
+def _handle_member_list_failure(context: Context, _command: c.Command) -> Context:
+    """Record why etcd's member list could not be read, and delay the next request."""
+    retry_at = context.now + context.model.settings.change_first
+    view = evolve(context.model.membership, ask_at=retry_at, failure=_error_message(context))
     return context.update(membership=view)
 
 
-UNSETTLED = "unhealthy cluster"
-"""etcd's words when its members have not been connected for long enough: it passes by itself."""
+UNHEALTHY_CLUSTER_ERROR = "unhealthy cluster"
+"""etcd rejects a membership change with this error until its members have been connected for long
+enough.  The error goes away without intervention."""
 
 
-def _unsettled(context: Context) -> bool:
-    """Whether etcd said that it is too early for this change; nothing else can have happened."""
-    return isinstance(context.event, e.CommandFailed) and UNSETTLED in _reason(context)
+def _rejected_as_too_early(context: Context) -> bool:
+    """Return whether etcd rejected a membership change, with no effect, because it is too early."""
+    return isinstance(context.event, e.CommandFailed) and UNHEALTHY_CLUSTER_ERROR in _error_message(
+        context
+    )
 
 
-def _change_settled(context: Context, _command: c.Command) -> Context:
-    """Whatever became of the request, the list is read again; after a failure, not at once."""
+def _handle_membership_change_result(context: Context, _command: c.Command) -> Context:
+    """Have etcd's member list read again after a change, with a backoff if the change failed."""
     view, settings = context.model.membership, context.model.settings
-    if _unsettled(context):
-        since = context.now if view.unsettled_since is None else view.unsettled_since
-        if context.now < since + settings.unsettled_limit:
-            refused = evolve(
+    if _rejected_as_too_early(context):
+        # This is normal after a member has started, so for a while it does not count as a failure.
+        rejected_since = context.now if view.unsettled_since is None else view.unsettled_since
+        if context.now < rejected_since + settings.unsettled_limit:
+            waiting_view = evolve(
                 view,
                 listing=None,
-                failure=_reason(context),
-                unsettled_since=since,
+                failure=_error_message(context),
+                unsettled_since=rejected_since,
                 ask_at=context.now + settings.unsettled_again,
             )
-            return context.update(membership=refused)
-    done = isinstance(context.event, e.CommandDone)
-    failures = 0 if done else view.failures + 1
+            return context.update(membership=waiting_view)
+    succeeded = isinstance(context.event, e.CommandDone)
+    failures = 0 if succeeded else view.failures + 1
     wait = doubling(settings.change_first, settings.change_most, failures)
-    settled = evolve(
+    updated_view = evolve(
         view,
         listing=None,
         failures=failures,
-        failure=_reason(context),
+        failure=_error_message(context),
         ask_at=context.now + wait,
     )
-    return context.update(membership=settled)
+    return context.update(membership=updated_view)
 
 
-def _teardown_settled(context: Context, _command: c.Command) -> Context:
-    """Done, there is no framework any more.  Otherwise the master says so, or it is asked again."""
+def _handle_teardown_result(context: Context, _command: c.Command) -> Context:
+    """Mark the framework as removed if the TEARDOWN succeeded.
+
+    Otherwise either the master reports the removal later, or the uninstall repeats the call.
+    """
     if isinstance(context.event, e.CommandDone):
-        return framework_removed(_note_failure(context), "torn down")
-    return _note_failure(context)
+        return framework_removed(_set_operator_task_error(context), "torn down")
+    return _set_operator_task_error(context)
 
 
-def _deletion_settled(context: Context, command: c.Command) -> Context:
-    """Done, nothing is left to be done.  Otherwise the record is read again."""
+def _handle_delete_record_result(context: Context, command: c.Command) -> Context:
+    """Exit if the record was deleted, which completes the uninstall.  Otherwise reload it."""
     if isinstance(context.event, e.CommandDone):
         return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
-    return _aside_failed(context, command)
+    return _handle_record_removal_failure(context, command)
 
 
-def _aside_failed(context: Context, _command: c.Command) -> Context:
-    again = context.now + context.model.settings.subscribe_first
-    return _note_failure(context).update(store=StoreLink(reason=_reason(context), load_at=again))
+def _handle_record_removal_failure(context: Context, _command: c.Command) -> Context:
+    """Reload the record after a delay, because an attempt to archive or delete it has failed."""
+    retry_at = context.now + context.model.settings.subscribe_first
+    return _set_operator_task_error(context).update(
+        store=StoreLink(reason=_error_message(context), load_at=retry_at)
+    )
 
 
-def _note_failure(context: Context) -> Context:
-    """Why the operator's task waits; "" if it does not."""
-    view = evolve(context.model.operator_task, failure=_reason(context))
+def _set_operator_task_error(context: Context) -> Context:
+    """Keep the command's error as the reason why an uninstall or archiving waits, or clear it."""
+    view = evolve(context.model.operator_task, failure=_error_message(context))
     return context.update(operator_task=view)
 
 
-def _disarming_settled(context: Context, command: c.Command) -> Context:
-    """The request to disarm CORRUPT is repeated for as long as the members report that alarm."""
+def _handle_disarm_result(context: Context, command: c.Command) -> Context:
+    """Pass the result of disarming NOSPACE to the defragmentation that requested it.
+
+    CORRUPT needs no handling: its request is repeated for as long as members report the alarm.
+    """
     assert isinstance(command, c.DisarmAlarm)
-    return defrag_settled(context, command) if command.alarm.kind == NOSPACE else context
+    return take_defrag_outcome(context, command) if command.alarm.kind == NOSPACE else context
 
 
-def _answer_lost(context: Context, command: c.Command) -> Context:
-    """The record was not confirmed, so "accepted" was not sent: the operator is told why."""
+def _handle_reply_result(context: Context, command: c.Command) -> Context:
+    """Send the operator an error if the reply "accepted" was dropped because the save failed."""
     assert isinstance(command, c.AnswerOperator)
     if not (isinstance(context.event, e.CommandFailed) and command.accepted):
         return context
-    said = f"the request may not have been saved: {_reason(context)}; check the status, then retry"
-    return context.emit(c.AnswerOperator(number=command.number, accepted=False, text=said))
+    text = (
+        f"the request may not have been saved: {_error_message(context)}; check the status, then "
+        "retry"
+    )
+    return context.emit(c.AnswerOperator(number=command.number, accepted=False, text=text))
 
 
-_SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
-    c.ProbeMember: _member_probe_failed,
-    c.ProbeProgress: _progress_probe_failed,
-    c.SignCertificate: _not_signed,
-    c.ReadMasterState: _state_not_read,
-    c.ReadLastWords: _last_words_not_read,
-    c.Launch: _launch_settled,
-    c.Decline: _decline_settled,
-    c.DestroyVolumes: _destruction_settled,
-    c.Reconcile: _reconcile_settled,
-    c.Suppress: _suppress_failed,
-    c.Revive: _revive_settled,
-    c.Subscribe: _subscribe_failed,
-    c.Teardown: _teardown_settled,
-    c.DeleteRecord: _deletion_settled,
-    c.PutRecordAside: _aside_failed,
+_RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
+    c.ProbeMember: _handle_member_probe_failure,
+    c.ProbeProgress: _handle_progress_probe_failure,
+    c.SignCertificate: _handle_signing_failure,
+    c.ReadMasterState: _handle_master_state_failure,
+    c.ReadLastWords: _handle_stderr_read_failure,
+    c.Launch: _handle_launch_result,
+    c.Decline: _handle_decline_result,
+    c.DestroyVolumes: _handle_destroy_volumes_result,
+    c.Reconcile: _handle_reconcile_result,
+    c.Suppress: _handle_suppress_result,
+    c.Revive: _handle_revive_result,
+    c.Subscribe: _handle_subscribe_result,
+    c.Teardown: _handle_teardown_result,
+    c.DeleteRecord: _handle_delete_record_result,
+    c.PutRecordAside: _handle_record_removal_failure,
     **dict.fromkeys(
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),
         take_backup_outcome,
@@ -314,19 +357,19 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.SaveDrill: take_drill_outcome,
     c.SaveHash: take_hash_outcome,
     c.MarkSuspectLog: take_marks_outcome,
-    c.CheckBackup: restore_settled,
-    c.PublishSnapshot: restore_settled,
+    c.CheckBackup: take_restore_outcome,
+    c.PublishSnapshot: take_restore_outcome,
     c.FindStoredChanges: take_search_failure,
-    c.ListMembers: _listing_failed,
-    c.AddLearner: _change_settled,
-    c.PromoteLearner: _change_settled,
-    c.RemoveMember: _change_settled,
-    c.MoveLeader: handover_settled,
-    c.Defragment: defrag_settled,
-    c.DisarmAlarm: _disarming_settled,
+    c.ListMembers: _handle_member_list_failure,
+    c.AddLearner: _handle_membership_change_result,
+    c.PromoteLearner: _handle_membership_change_result,
+    c.RemoveMember: _handle_membership_change_result,
+    c.MoveLeader: take_handover_outcome,
+    c.Defragment: take_defrag_outcome,
+    c.DisarmAlarm: _handle_disarm_result,
     c.StopWrites: take_alarm_outcome,
     c.AllowWrites: take_alarm_outcome,
     c.HashMembers: take_comparison_outcome,
-    c.AnswerOperator: _answer_lost,
+    c.AnswerOperator: _handle_reply_result,
     c.FindOutsiders: not_found,
 }

@@ -1,4 +1,4 @@
-"""TODO."""
+"""These chart actions end a pause.  `requests/pause.py` handles the operator's requests."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ def end_pause(context: Context) -> Context:
 
 
 def watch_pause(context: Context) -> Context:
-    """Set a timer for the end of the pause."""
+    """Set a timer for the end of the pause, if it has a time limit."""
     pause = context.model.record.pause
     if pause is None or not pause.until:
         return context
+    # `pause.until` is Unix time, but timers use the scheduler's own clock.
     return context.wake_by(pause.until - context.model.settings.wall_clock)

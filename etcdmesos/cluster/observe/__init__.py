@@ -1,6 +1,6 @@
-"""Actions that take an event into the model: what was observed, and nothing else.
+"""These chart actions apply events to the model.  There is one module for each source of events.
 
-One module for each that says something.  No action here asks for anything of the cluster
-(acknowledging an update is part of taking it in); what follows from an observation is for the
-planners, which look at the whole model.
+They record what was observed, and never start or stop a member: the planners decide that from the
+whole model.  The only commands sent from here gather information, acknowledge a status update, or
+make this scheduler exit.
 """

@@ -1,4 +1,4 @@
-"""Asks executors which data they hold, and takes in their answers."""
+"""These functions ask executors which copy of the data they hold, and record the answers."""
 
 from __future__ import annotations
 
@@ -22,33 +22,36 @@ T = TypeVar("T")
 
 
 def plan_descriptions(context: Context) -> Context:
-    """Ask the executors whose data this scheduler knows too little about."""
-    for status in _to_ask(context.model, context.now):
+    """Send DescribeCopy to the executors whose data is not known well enough, and repeat it."""
+    for status in _tasks_to_describe(context.model, context.now):
         model, task_id = context.model, status.task_id
-        asked = model.questioned.get(task_id, Questioned())
-        if context.now >= asked.again_at:
-            asked = Questioned(
-                times=asked.times + 1, again_at=context.now + model.settings.order_again
+        attempts = model.questioned.get(task_id, Questioned())
+        if context.now >= attempts.again_at:
+            attempts = Questioned(
+                times=attempts.times + 1, again_at=context.now + model.settings.order_again
             )
-            order = DescribeCopy(task_id=task_id, epoch=model.record.epoch)
+            command = DescribeCopy(task_id=task_id, epoch=model.record.epoch)
             context = context.update(
-                questioned={**_running(model, model.questioned), task_id: asked}
+                questioned={**_only_known_tasks(model, model.questioned), task_id: attempts}
             )
             context = context.emit(
                 SendMessage(
                     executor_id=status.executor_id or task_id,
                     agent_id=status.agent_id,
-                    data=orders.encode(order),
+                    data=orders.encode(command),
                 )
             )
-        context = context.wake_by(asked.again_at)
+        context = context.wake_by(attempts.again_at)
     return context
 
 
-def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
-    """Members that an earlier scheduler launched or made a seed; and, while there is no quorum,
-    silent members and strays."""
-    doubtful = model.record.served and not assess(model, now).serving
+def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
+    """Yield the status of each running task whose executor should describe its copy of the data.
+
+    These are members that an earlier scheduler launched or made a seed.  During an outage, they
+    also include members that do not answer probes, and strays (tasks that belong to no member).
+    """
+    outage = model.record.served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
         if status.state not in TAKES_ORDERS or task_id in model.kills:
             continue
@@ -56,59 +59,65 @@ def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
         if model.record.leftover_of(task_id) is not None:
             continue
         if member is None:
-            wanted = doubtful and model.awaits_description(task_id, now)
-        elif model.view(member.name).failing_since is not None and doubtful:
-            wanted = bool(
+            should_ask = outage and model.awaits_description(task_id, now)
+        elif model.view(member.name).failing_since is not None and outage:
+            should_ask = bool(
                 model.record.quorum_lost_at or model.record.reseed or model.record.restore
             )
         else:
-            inherited = not (status.uuid or status.data) or _other_seed(model, member)
-            wanted = inherited and model.awaits_description(task_id, now)
-        if wanted:
+            # A status without a UUID or data is the master's: the executor has not reported to us.
+            inherited = not (status.uuid or status.data) or _is_unexpected_seed(model, member)
+            should_ask = inherited and model.awaits_description(task_id, now)
+        if should_ask:
             yield status
 
 
-def _other_seed(model: Model, member: Member) -> bool:
-    """Whether it answers the reseed in progress as a seed, which the record has not chosen."""
-    seeded = reports_state(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
-    return model.record.reseed is not None and seeded and member != seed_of(model.record)
+def _is_unexpected_seed(model: Model, member: Member) -> bool:
+    """Return whether `member` reports being a seed, although the reseed has not chosen it."""
+    reports_seed = reports_state(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
+    return model.record.reseed is not None and reports_seed and member != seed_of(model.record)
 
 
 def take_description(context: Context, report: CopyReport, executor_id: str) -> Context:
-    """Keep it, and save where the member's data is."""
+    """Keep an executor's description of its copy, and save which sandbox has the member's data."""
     model, status = context.model, context.model.tasks.get(report.task_id)
     if status is None or status.over or (status.executor_id or status.task_id) != executor_id:
         return context
-    context = context.update(copies={**_running(model, model.copies), report.task_id: report})
+    context = context.update(
+        copies={**_only_known_tasks(model, model.copies), report.task_id: report}
+    )
     context = with_down(context, report.task_id, report.down)
     member = context.model.record.owner(report.task_id)
     if member is None or member.tasks[-1].id != report.task_id or not report.cluster_id:
         return context
     if report.revision and status.state in TAKES_ORDERS:
-        # Its data is back, although its etcd cannot answer without a quorum.
+        # The member's data is reachable again, although its etcd cannot answer without a quorum.
         context = context.update(lost_at=without(model.lost_at, member.name))
     return context.update_member(evolve(member, sandbox=report.sandbox or member.sandbox))
 
 
-def with_down(context: Context, task_id: str, said: str) -> Context:
-    """Note why etcd of that task does not run, or ("") that it may."""
-    model, down = context.model, next((one for one in Down if one == said), None)
-    if model.down.get(task_id, (None,))[0] is down:
+def with_down(context: Context, task_id: str, reported_cause: str) -> Context:
+    """Record why a task's etcd is down while its executor runs, and whether its data is gone.
+
+    `reported_cause` is a value of `Down`.  Any other text, such as "", means that etcd may be up.
+    """
+    model, cause = context.model, next((known for known in Down if known == reported_cause), None)
+    if model.down.get(task_id, (None,))[0] is cause:
         return context
-    others = without(_running(model, model.down), task_id)
-    if down is None:
-        return context.update(down=others)
-    # The gate needs to know whether the others still commit writes.
+    other_tasks = without(_only_known_tasks(model, model.down), task_id)
+    if cause is None:
+        return context.update(down=other_tasks)
+    # Probe at once: the gate needs to know whether the other members still commit writes.
     progress = evolve(model.progress, probe_at=context.now)
-    context = context.update(down={**others, task_id: (down, context.now)}, progress=progress)
+    context = context.update(down={**other_tasks, task_id: (cause, context.now)}, progress=progress)
     member = model.record.owner(task_id)
     if member is None or not (
-        down is Down.DATA_GONE or (down is Down.REMOVED and not member.corrupt)
+        cause is Down.DATA_GONE or (cause is Down.REMOVED and not member.corrupt)
     ):
         return context
     return note_missed(context, member).update_member(evolve(member, data_gone=True))
 
 
-def _running(model: Model, by_task: Mapping[str, T]) -> dict[str, T]:
-    """Without the tasks that are forgotten."""
-    return {task_id: one for task_id, one in by_task.items() if task_id in model.tasks}
+def _only_known_tasks(model: Model, by_task: Mapping[str, T]) -> dict[str, T]:
+    """Return `by_task` without the entries of tasks that the model no longer tracks."""
+    return {task_id: value for task_id, value in by_task.items() if task_id in model.tasks}

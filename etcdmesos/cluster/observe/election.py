@@ -1,4 +1,4 @@
-"""TODO."""
+"""These actions apply the election's events, which say whether this scheduler is the active one."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from etcdmesos.statemachine.context import event_of
 
 
 def take_leadership(context: Context) -> Context:
-    """We may act once the record was read anew; an answer under way was asked for before that."""
+    """Become the active scheduler, and read the record again before acting.
+
+    A read that is in progress is marked stale: the previous scheduler may have saved since it
+    began.
+    """
     event_of(context, e.LeadershipGained)
     leadership, store = context.model.leadership, context.model.store
     if leadership.held:
@@ -25,7 +29,7 @@ def take_leadership(context: Context) -> Context:
 
 
 def suspend_leadership(context: Context) -> Context:
-    """Nothing is changed while nobody can tell whether we still lead; the subscription stays."""
+    """Stop making changes until leadership is confirmed, but stay subscribed to Mesos."""
     reason = event_of(context, e.LeadershipSuspended).reason
     leadership, store = context.model.leadership, context.model.store
     return context.update(
@@ -35,7 +39,10 @@ def suspend_leadership(context: Context) -> Context:
 
 
 def lose_leadership(context: Context) -> Context:
-    """End, if we ever acted: another one may act by now, and the next process is its standby."""
+    """Exit if this scheduler was ever active.  A standby only keeps the reason for its status.
+
+    Another scheduler may be active by now.  When this one is restarted, it becomes a standby.
+    """
     reason = event_of(context, e.LeadershipLost).reason
     leadership = context.model.leadership
     if leadership.epoch or leadership.held:
@@ -51,9 +58,9 @@ def note_schedulers(context: Context) -> Context:
 
 
 def note_holder(context: Context) -> Context:
-    """Who may act instead of us; for people."""
+    """Keep the name of the active scheduler for this standby's status."""
     holder = event_of(context, e.LeaderSeen).holder
     leadership = context.model.leadership
     if leadership.held:
-        return context  # old news
+        return context  # The event is older than this scheduler's own leadership.
     return context.update(leadership=evolve(leadership, holder=holder, reason=""))

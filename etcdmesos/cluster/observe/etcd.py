@@ -1,4 +1,4 @@
-"""What etcd members say of themselves, and quorums of what they commit."""
+"""These actions apply etcd's responses: health probes, test writes and the member list."""
 
 from __future__ import annotations
 
@@ -21,42 +21,48 @@ from etcdmesos.statemachine.context import event_of
 
 
 def take_health(context: Context) -> Context:
-    """Keep what a member says of itself; note what must not be forgotten in the record."""
+    """Keep the result of a successful probe, and save the facts that the next scheduler needs."""
     event = event_of(context, e.MemberProbed)
     member = context.model.record.member(event.member)
     if member is None:
         return context
     view = context.model.view(event.member)
-    seen = MemberView(
+    new_view = MemberView(
         latest=event.health,
         latest_at=context.now,
-        moved_at=context.now if _moved(view, event.health) else view.moved_at,
+        moved_at=context.now if _made_progress(view, event.health) else view.moved_at,
         leaderless_since=_leaderless_since(view, event.health, context.now),
         previous=view.latest,
         probe_at=next_probe_at(context.model, event.member, context.now),
-        growth=_growth(view, event.health, context.now),
+        growth=_updated_growth(view, event.health, context.now),
         disk=view.disk.seeing(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
-    context = context.update(views={**context.model.views, event.member: seen})
+    context = context.update(views={**context.model.views, event.member: new_view})
     if event.member in context.model.lost_at and member in reachable_members(context.model):
         context = context.update(lost_at=without(context.model.lost_at, event.member))
     if event.member in context.model.apart_since:
-        context = _note_return(context, member)
+        context = _reset_absence_if_rejoined(context, member)
     if serves(context.model.record, event.health):
         terms = context.model.terms.seeing(event.health.term, context.now)
         context = context.update(terms=terms)
-    return _note_serving(context, member, event.health)
+    return _save_probe_facts(context, member, event.health)
 
 
-def _note_return(context: Context, member: Member) -> Context:
-    """One that is with the others again is not missed any more; nor later, if nobody looks now."""
+def _reset_absence_if_rejoined(context: Context, member: Member) -> Context:
+    """Reset the absence timer of a member that serves with the quorum again.
+
+    No planner may check the timer in this phase, and a later absence must not continue this one.
+    """
     if not serves_others(member, assess(context.model, context.now)):
         return context
     return missed_anew(context, member.name)
 
 
-def _moved(view: MemberView, health: MemberHealth) -> bool:
-    """Whether it applies what is committed; one that was silent is given a new start."""
+def _made_progress(view: MemberView, health: MemberHealth) -> bool:
+    """Return whether the member's applied index has changed since the last probe in `view`.
+
+    The first answer, and the first after a failed probe, also count as progress.
+    """
     latest = view.latest
     return (
         latest is None
@@ -65,93 +71,107 @@ def _moved(view: MemberView, health: MemberHealth) -> bool:
     )
 
 
-def _growth(view: MemberView, health: MemberHealth, now: float) -> Growth:
-    """A member that is still joining copies data, which is not growth."""
+def _updated_growth(view: MemberView, health: MemberHealth, now: float) -> Growth:
+    """Return the member's database growth with the size in `health` added as a sample.
+
+    A member that is still joining is skipped: it copies existing data, which is not growth.
+    """
     return view.growth.seeing(health.db_size_in_use, now) if health.serving_voter else view.growth
 
 
 def _leaderless_since(view: MemberView, health: MemberHealth, now: float) -> float | None:
+    """Return since when the member has reported no leader, or None if it has one."""
     if health.leader:
         return None
     return now if view.leaderless_since is None else view.leaderless_since
 
 
-def _note_serving(context: Context, member: Member, health: MemberHealth) -> Context:
-    """A serving voter makes the cluster one that has served: never to be bootstrapped empty
-    again."""
+def _save_probe_facts(context: Context, member: Member, health: MemberHealth) -> Context:
+    """Save what a probe proves: the member's ID and version, the cluster's ID, and its revision.
+
+    Once a voter serves, the cluster is marked as `served`, and is never bootstrapped empty again.
+    """
     model = context.model
     if model.record.cluster_id not in ("", health.cluster_id):
         return context
     if model.record.restore is not None:
-        return context  # announced once it is verified
+        return context  # A restored cluster is recorded only after it has been verified.
     if health.serving_voter and member.step is not Step.REMOVING:
-        known = (member.id, member.role, member.step, member.etcd_version)
-        if known != (health.member_id, Role.VOTER, Step.VOTER, health.version):
+        recorded = (member.id, member.role, member.step, member.etcd_version)
+        if recorded != (health.member_id, Role.VOTER, Step.VOTER, health.version):
             voter = advance(member, "seen_voting")
             context = context.update_member(
                 evolve(voter, id=health.member_id, etcd_version=health.version)
             )
         if not model.record.served:
             context = context.update_record(served=True)
-    # Also of one without a leader: it may be all that is left of a cluster that nobody saw serve.
+    # Accept the cluster ID even from a member without a leader.  It may be the last member of a
+    # cluster that no probe ever saw serving.
     if context.model.record.served and not model.record.cluster_id:
         context = context.update_record(cluster_id=health.cluster_id)
-    due = context.now - model.revision_saved_at >= model.settings.revision_interval
-    if due and health.revision > model.record.highest_revision:
+    save_due = context.now - model.revision_saved_at >= model.settings.revision_interval
+    if save_due and health.revision > model.record.highest_revision:
         context = context.update_record(highest_revision=health.revision)
         context = context.update(revision_saved_at=context.now)
     return context
 
 
 def take_progress(context: Context) -> Context:
-    """A quorum committed a proposal."""
+    """Record that a quorum has committed the scheduler's test write, and schedule the next one."""
     event = event_of(context, e.ProgressMade)
-    seen = ProgressView(
+    progress = ProgressView(
         made_at=context.now,
         probe_at=next_probe_at(context.model, "", context.now),
         made_by=event.member,
         user_token=event.user_token,
     )
-    return context.update(progress=seen)
+    return context.update(progress=progress)
 
 
-def _note_foreign_voters(context: Context, members: MemberList) -> Context:
-    """Voters that are none of ours take part in every quorum, also when nobody can ask any more."""
+def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
+    """Save the IDs of the voters in etcd's member list that are not members in the record.
+
+    They count towards every quorum, and the list can no longer be read once quorum is lost.
+    """
     record = context.model.record
-    foreign = tuple(entry.id for entry in strangers(record, members) if not entry.learner)
-    if members.cluster_id != record.cluster_id or foreign == record.foreign_voters:
+    foreign_ids = tuple(entry.id for entry in strangers(record, listing) if not entry.learner)
+    if listing.cluster_id != record.cluster_id or foreign_ids == record.foreign_voters:
         return context
-    return context.update_record(foreign_voters=foreign)
+    return context.update_record(foreign_voters=foreign_ids)
 
 
-def _note_outsiders(context: Context, members: MemberList) -> Context:
-    """Where members outside serve; of one that has just started, the time to catch up begins."""
+def _update_external_members(context: Context, listing: MemberList) -> Context:
+    """Copy the URLs of external members from etcd's member list into the record.
+
+    If the list shows that one has just started, its time to catch up begins now.
+    """
     for member in external_members(context.model.record):
-        entry = members.entry(member.id)
-        if entry is None or members.cluster_id != context.model.record.cluster_id:
+        entry = listing.entry(member.id)
+        if entry is None or listing.cluster_id != context.model.record.cluster_id:
             continue
-        listed = as_listed(member, entry)
-        if listed.step is not member.step:
+        updated = as_listed(member, entry)
+        if updated.step is not member.step:
             context = context.update(joining_since={member.name: context.now})
-        context = context.update_member(listed)
+        context = context.update_member(updated)
     return context
 
 
 def take_listing(context: Context) -> Context:
-    """Keep etcd's member list, as a quorum has it."""
-    members = event_of(context, e.MembersListed).members
-    context = _note_outsiders(_note_foreign_voters(context, members), members)
-    known, settings = context.model.membership, context.model.settings
+    """Keep etcd's member list, which a quorum has confirmed, and schedule the next read."""
+    listing = event_of(context, e.MembersListed).members
+    context = _update_external_members(_save_foreign_voters(context, listing), listing)
+    view, settings = context.model.membership, context.model.settings
     joining = learner(context.model.record)
-    # Whoever is started outside is seen here first.
-    soon = joining is not None and joining.outside is not None and not joining.client_url
-    interval = settings.probe_interval if soon else settings.membership_interval
-    ours = members.cluster_id == context.model.record.cluster_id
-    view = evolve(
-        known,
-        listing=members,
-        cluster_version=(ours and members.cluster_version) or known.cluster_version,
+    # Only this list shows when an external learner has started, so read it more often until then.
+    awaits_external = joining is not None and joining.outside is not None and not joining.client_url
+    interval = settings.probe_interval if awaits_external else settings.membership_interval
+    same_cluster = listing.cluster_id == context.model.record.cluster_id
+    new_view = evolve(
+        view,
+        listing=listing,
+        cluster_version=(same_cluster and listing.cluster_version) or view.cluster_version,
         look_at=next_moment(context.now, interval),
-        failure=known.failure if known.failures or known.unsettled_since is not None else "",
+        # Keep the error of a failed membership change, but clear that of a failed read.
+        failure=view.failure if view.failures or view.unsettled_since is not None else "",
     )
-    return context.update(membership=view)
+    return context.update(membership=new_view)

@@ -1,4 +1,4 @@
-"""Asks executors when their certificates expire, and has them renew those that are overdue."""
+"""These functions ask executors when their certificates expire, and to renew overdue ones."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from etcdmesos.cluster.tasks.messages import message
 from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates
 from etcdmesos.statemachine.asking import doubling
 
-LONGEST_PAUSE = 600.0
-"""Seconds between two requests to an executor.  Executors of earlier versions never answer."""
+MAX_POLL_SECONDS = 600.0
+"""Requests to an executor are at most this far apart.  Older executors never answer them."""
 
 
 def ask_for_expiry(context: Context) -> Context:
-    """Ask each executor now and then, and often while its certificates need attention."""
+    """Poll each executor for its certificates' expiry, more often while they need attention."""
     model, now = context.model, context.now
     if model.settings.tls is None:
         return context
@@ -26,24 +26,25 @@ def ask_for_expiry(context: Context) -> Context:
         view = certificate_view(model, member)
         if view is None or model.ending(member):
             continue
-        if now < (due := view.asked_at + _pause(model, view, now)):
-            context = context.wake_by(due)
+        if now < (due_at := view.asked_at + _poll_interval(model, view, now)):
+            context = context.wake_by(due_at)
             continue
         renew = view.report is not None and _renewal_may_help(model, view.report, now)
         task_id, epoch = member.tasks[-1].id, model.record.epoch
-        order = DescribeCertificates(task_id=task_id, epoch=epoch, renew=renew)
+        command = DescribeCertificates(task_id=task_id, epoch=epoch, renew=renew)
         view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
-        context = _with_view(context, member, view).emit(message(member, order))
-        context = context.wake_by(now + _pause(model, view, now))
+        context = _set_certificate_view(context, member, view).emit(message(member, command))
+        context = context.wake_by(now + _poll_interval(model, view, now))
     return context
 
 
-def _pause(model: Model, view: CertificateView, now: float) -> float:
+def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
+    """Return the seconds between two requests for the expiry of a member's certificates."""
     report, shortest = view.report, model.settings.order_again
     if report is None:
-        return doubling(shortest, LONGEST_PAUSE, view.times_asked)
+        return doubling(shortest, MAX_POLL_SECONDS, view.times_asked)
     expired = report.expiry.usable_until < model.unix_time(now)
-    return shortest if expired or _renewal_may_help(model, report, now) else LONGEST_PAUSE
+    return shortest if expired or _renewal_may_help(model, report, now) else MAX_POLL_SECONDS
 
 
 def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bool:
@@ -56,15 +57,20 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
 
 
 def take_expiry(context: Context, member: Member, report: CertificateReport) -> Context:
-    """Keep the report of the member's executor."""
+    """Keep an executor's report on its certificates, and how far its clock is ahead of ours."""
     view = certificate_view(context.model, member)
     if view is None:
         return context
     offset = report.clock - context.model.unix_time(context.now)
-    return _with_view(context, member, evolve(view, report=report, clock_offset=offset))
+    return _set_certificate_view(context, member, evolve(view, report=report, clock_offset=offset))
 
 
-def _with_view(context: Context, member: Member, view: CertificateView) -> Context:
+def _set_certificate_view(context: Context, member: Member, view: CertificateView) -> Context:
+    """Store `view` for the member's current task, and drop the views of former tasks."""
     model = context.model
-    kept = {task: other for task, other in model.certificates.items() if model.record.owner(task)}
+    kept = {
+        task_id: other
+        for task_id, other in model.certificates.items()
+        if model.record.owner(task_id)
+    }
     return context.update(certificates={**kept, member.tasks[-1].id: view})

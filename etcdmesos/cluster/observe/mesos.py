@@ -1,4 +1,7 @@
-"""What the Mesos master says of itself, of our subscription and of its agents' offers."""
+"""These actions apply the Mesos master's events about the subscription, agents and offers.
+
+`stop`, which makes the scheduler exit, is also here.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +24,16 @@ from etcdmesos.mesos.resources import claim_of, port_ranges
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
-REMOVED = ("has been removed", "completed framework")
-"""What masters say of a framework that is over (Mesos 1.x; older ones)."""
+FRAMEWORK_REMOVED_ERRORS = ("has been removed", "completed framework")
+"""Mesos 1.x rejects a removed framework with the first phrase, and older versions with the
+second."""
 
 
 def take_subscription(context: Context) -> Context:
-    """A new subscription: nothing of it is accounted for yet, and old offers are void.
+    """Start a new subscription: drop the old offers, reconcile all tasks, and reload the record.
 
-    The record is read again: whoever took over before we subscribed has written it, and whoever
-    does later throws us out of this subscription.
+    The reload detects a scheduler that took over before this subscription, because it has written
+    the record.  A scheduler that takes over later replaces this subscription with its own.
     """
     event = event_of(context, e.Subscribed)
     settings = context.model.settings
@@ -39,7 +43,7 @@ def take_subscription(context: Context) -> Context:
             f"{settings.cluster_name}: use -uninstall={settings.cluster_name}"
         )
         return context.emit(c.Exit(status=1, reason=reason))
-    recorded = frozenset(
+    tasks_to_reconcile = frozenset(
         task.id
         for member in context.model.record.members
         for task in member.tasks
@@ -59,15 +63,16 @@ def take_subscription(context: Context) -> Context:
             since=context.now,
             master=event.master,
             principal_refused=event.principal_refused,
-            unaccounted=recorded,
+            unaccounted=tasks_to_reconcile,
             reconcile_at=context.now,
             reconcile_wait=context.model.settings.reconcile_first,
             reconcile_all_at=context.now,
-            # All are asked for at the start anyway.
+            # Unreachable tasks can wait, because the first reconciliation includes them.
             reconcile_away_at=context.now + context.model.settings.reconcile_first,
             reconcile_away_wait=context.model.settings.reconcile_first * 2,
             read_state_at=context.now,
-            # Mesos may hold back what the scheduler before us declined, and volumes are on it.
+            # An uninstall needs offers to destroy volumes, but Mesos may still withhold those that
+            # the previous scheduler declined.  None ("unknown") forces a REVIVE.
             suppressed=None if context.model.record.uninstalling else False,
         ),
         offers={},
@@ -81,7 +86,7 @@ def take_subscription(context: Context) -> Context:
 
 
 def note_disconnected(context: Context) -> Context:
-    """The subscription is gone, or an attempt at one failed; try again with growing waits."""
+    """Schedule a new subscription after one was lost or failed, unless the framework is removed."""
     if context.model.mesos.removed:
         return context
     event = event_of(context, e.Disconnected)
@@ -89,7 +94,11 @@ def note_disconnected(context: Context) -> Context:
 
 
 def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) -> Context:
-    """There is no subscription; when to try again."""
+    """Drop the subscription and its offers, and schedule the next attempt with exponential backoff.
+
+    `not_ready` means that the master is still starting.  For a limited time, such attempts are
+    repeated quickly and do not count as failures.
+    """
     mesos, settings = context.model.mesos, context.model.settings
     since = mesos.not_ready_since
     not_ready_since = (context.now if since is None else since) if not_ready else None
@@ -113,13 +122,14 @@ def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) ->
 
 
 def give_up_framework(context: Context) -> Context:
-    """The master refuses this framework for good: end, and say what it said.
+    """Exit with the master's error, because it has permanently rejected this framework.
 
-    One that was removed is no failure of ours: it stays to be seen, until the operator has his say.
-    One that has nothing on record is followed by a new one at once.
+    The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
+    the operator can see the status and decide.  If the record has no cluster yet, the scheduler
+    registers a new framework instead.
     """
     message, record = event_of(context, e.FrameworkRefused).message, context.model.record
-    removed = any(words in message.lower() for words in REMOVED)
+    removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
         if not is_new(record) or reads_copies(record) or record.uninstalling:
             return framework_removed(context, message)
@@ -130,66 +140,82 @@ def give_up_framework(context: Context) -> Context:
 
 
 def framework_removed(context: Context, message: str) -> Context:
-    """There is no such framework any more, nor any task of it."""
-    gone = MesosLink(number=context.model.mesos.number, removed=True, reason=message)
-    return context.update(mesos=gone, offers={}, unreturned={}).update_bootstrap(holding_since=None)
+    """Record that Mesos has removed the framework and all its tasks, and drop its offers."""
+    link = MesosLink(number=context.model.mesos.number, removed=True, reason=message)
+    return context.update(mesos=link, offers={}, unreturned={}).update_bootstrap(holding_since=None)
 
 
 def stop(context: Context) -> Context:
-    """End this scheduler; tasks go on, and the framework waits for the next one."""
+    """Exit this scheduler.  The tasks keep running, and the next scheduler takes them over."""
     return context.emit(c.Exit(status=0))
 
 
 def take_master_state(context: Context) -> Context:
-    """Keep what the master says of agents and of frameworks of our name.
+    """Keep the master's list of agents and of frameworks with this framework's name.
 
-    An answer to an earlier subscription's question is dropped: this one asks its own.
+    Tasks and volumes that the record has not created yet are noted as `unexpected`, because they
+    show that the record is outdated.  A response to an earlier subscription's request is dropped.
     """
     event, mesos = event_of(context, e.MasterStateRead), context.model.mesos
-    new = not context.model.record.framework_id
-    wanted = mesos.subscribed or context.model.store.rebuilding or new
-    if event.subscription != mesos.number or not wanted:
+    unregistered = not context.model.record.framework_id
+    state_needed = mesos.subscribed or context.model.store.rebuilding or unregistered
+    if event.subscription != mesos.number or not state_needed:
         return context
     record = context.model.record
-    ours = (one for one in event.state.frameworks if one.id == record.framework_id)
-    tasks = (task.id for one in ours for task in (*one.tasks, *one.completed))
+    own_frameworks = (
+        framework for framework in event.state.frameworks if framework.id == record.framework_id
+    )
+    task_ids = (
+        task.id for framework in own_frameworks for task in (*framework.tasks, *framework.completed)
+    )
     claims = (claim_of(volume) for agent in event.state.idle_volumes for volume in agent.resources)
-    owners = (claim.member for claim in claims if claim and claim == record.claim_of(claim.member))
-    unexpected = context.model.unexpected.union(i for i in (*tasks, *owners) if is_newer(record, i))
+    volume_owners = (
+        claim.member for claim in claims if claim and claim == record.claim_of(claim.member)
+    )
+    unexpected = context.model.unexpected.union(
+        name for name in (*task_ids, *volume_owners) if is_newer(record, name)
+    )
     return context.update(mesos=evolve(mesos, state=event.state, reason=""), unexpected=unexpected)
 
 
 def take_offers(context: Context) -> Context:
-    """Hold new offers until the plan has looked at them; note what is left in them of members."""
-    model, new = context.model, event_of(context, e.OffersReceived).offers
+    """Hold new offers for the planners, and note the volumes and restarted agents they reveal."""
+    model, offers = context.model, event_of(context, e.OffersReceived).offers
     if model.store.loaded:
-        context = note_volumes(context, new)
-    context = note_agent_changed(context, lambda member: _has_new_agent(member, new, model.record))
-    held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in new}
+        context = note_volumes(context, offers)
+    context = note_agent_changed(
+        context, lambda member: _has_new_agent(member, offers, model.record)
+    )
+    held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in offers}
     return context.update(offers={**model.offers, **held})
 
 
 def _has_new_agent(member: Member, offers: Sequence[Offer], record: Record) -> bool:
     """Return whether the member's machine offers its peer port under another agent ID."""
-    own = of_its_machine(offers, member, record)
-    new = (offer for offer in own if offer.agent_id != member.agent_id)
-    ranges = port_ranges(resource for offer in new for resource in offer.resources)
+    machine_offers = of_its_machine(offers, member, record)
+    new_agent_offers = (offer for offer in machine_offers if offer.agent_id != member.agent_id)
+    ranges = port_ranges(resource for offer in new_agent_offers for resource in offer.resources)
     return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
 
 
 def drop_offer(context: Context) -> Context:
-    """A rescinded offer is never used."""
+    """Forget an offer that Mesos has rescinded."""
     return context.update(
         offers=without(context.model.offers, event_of(context, e.OfferRescinded).offer_id)
     )
 
 
 def drop_offers_of_agent(context: Context) -> Context:
-    """An agent that is gone offers nothing; its tasks are told of one by one, and of what else it
-    had nothing is said, unless somebody asks.  So is an end that was on its way from there."""
+    """Drop the offers of a lost agent, and ask Mesos about the tasks and volumes that it had.
+
+    Mesos sends an update for each task that was running there.  But it reports nothing about
+    volumes, or about a task whose final update was still in transit, unless it is asked.
+    """
     agent_id, model = event_of(context, e.AgentLost).agent_id, context.model
-    offers = {i: held for i, held in model.offers.items() if held.offer.agent_id != agent_id}
-    untold = {
+    other_offers = {
+        offer_id: held for offer_id, held in model.offers.items() if held.offer.agent_id != agent_id
+    }
+    unreported_tasks = {
         task.id
         for member in model.record.members
         for task in member.tasks
@@ -197,7 +223,7 @@ def drop_offers_of_agent(context: Context) -> Context:
         and not (model.known_dead(task.id) or task.id in model.out_of_reach)
     }
     mesos = model.mesos
-    if untold:
-        mesos = mesos.asking_for(untold, context.now)
+    if unreported_tasks:
+        mesos = mesos.asking_for(unreported_tasks, context.now)
     context = note_agent_changed(context, lambda member: member.agent_id == agent_id)
-    return context.update(offers=offers, ask_for_gone_at=context.now, mesos=mesos)
+    return context.update(offers=other_offers, ask_for_gone_at=context.now, mesos=mesos)

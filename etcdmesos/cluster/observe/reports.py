@@ -1,4 +1,4 @@
-"""TODO."""
+"""This action applies the reports that executors send in answer to the scheduler's commands."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ T = TypeVar("T")
 
 
 def take_message(context: Context) -> Context:
-    """Keep what a member's executor says of itself; what nobody understands is left alone."""
+    """Decode an executor's message, and apply it if it is a report on the executor's own task.
+
+    Invalid messages are ignored.  Other chart actions handle the other kinds of message.
+    """
     event = event_of(context, e.ExecutorSaid)
     try:
         report = orders.decode(event.data)
@@ -43,34 +46,42 @@ def take_message(context: Context) -> Context:
     if isinstance(report, CertificateReport):
         return take_expiry(context, member, report)
     if isinstance(report, LogReport):
-        logs = _of_members(context, context.model.logs)
+        logs = _only_member_tasks(context, context.model.logs)
         return context.update(logs={**logs, report.task_id: report.obstacle})
-    reports = _of_members(context, context.model.reports)
+    reports = _only_member_tasks(context, context.model.reports)
     lost_at = without(context.model.lost_at, member.name)
     context = context.update(reports={**reports, report.task_id: report}, lost_at=lost_at)
-    return _look_soon(_above(_note_cluster(context, report), report.epoch), member, report)
+    return _probe_if_seeded(
+        _raise_epoch_above(_learn_cluster_id(context, report), report.epoch), member, report
+    )
 
 
-def _of_members(context: Context, said: Mapping[str, T]) -> dict[str, T]:
-    """Without what the executors of former members said."""
-    return {task: one for task, one in said.items() if context.model.record.owner(task)}
+def _only_member_tasks(context: Context, by_task: Mapping[str, T]) -> dict[str, T]:
+    """Return `by_task` without the entries of tasks that no longer belong to a member."""
+    return {
+        task_id: value for task_id, value in by_task.items() if context.model.record.owner(task_id)
+    }
 
 
-def _note_cluster(context: Context, report: Report) -> Context:
-    """Which cluster it is, if no probe ever reached a member before the quorum was lost."""
+def _learn_cluster_id(context: Context, report: Report) -> Context:
+    """Save the cluster ID from an executor's report, if the record has none.
+
+    That happens if quorum was lost before any probe reached a member.  A seed's report is ignored,
+    because a seed belongs to a new cluster.
+    """
     record = context.model.record
-    wanted = record.served and not record.cluster_id and record.restore is None
-    seeded = report.standing in (ExecutorState.SEEDING, ExecutorState.SEEDED)
-    if not (wanted and report.cluster_id and context.model.in_charge) or seeded:
+    id_missing = record.served and not record.cluster_id and record.restore is None
+    is_seed = report.standing in (ExecutorState.SEEDING, ExecutorState.SEEDED)
+    if not (id_missing and report.cluster_id and context.model.in_charge) or is_seed:
         return context
     return context.update_record(cluster_id=report.cluster_id)
 
 
-def _above(context: Context, epoch: int) -> Context:
-    """An executor has obeyed a higher epoch: ours has to be above that, or it obeys us no more.
+def _raise_epoch_above(context: Context, epoch: int) -> Context:
+    """Raise this scheduler's epoch if an executor has seen a higher one, and so would ignore it.
 
-    Whoever gave orders in it has written the record, unless that was lost and made anew; if it was
-    not, saving this fails, and we are not to act any more.
+    That is needed after the record was lost and rebuilt.  It is also safe if another scheduler has
+    taken over: that one has written the record, so saving the new epoch fails, and this one exits.
     """
     model = context.model
     if epoch <= model.record.epoch or not model.in_charge:
@@ -79,8 +90,8 @@ def _above(context: Context, epoch: int) -> Context:
     return context.update_record(epoch=epoch + 1).update(leadership=leadership)
 
 
-def _look_soon(context: Context, member: Member, report: Report) -> Context:
-    """One that just started to serve as a seed is probed at once, not at the next interval."""
+def _probe_if_seeded(context: Context, member: Member, report: Report) -> Context:
+    """Probe the member at once if it reports that it now serves as the seed of a new cluster."""
     if report.standing is not ExecutorState.SEEDED:
         return context
     view = evolve(context.model.view(member.name), probe_at=context.now)

@@ -1,8 +1,11 @@
-"""What Mesos and executors say of tasks.
+"""These actions apply the status updates of tasks.
 
-A task that nobody vouches for (UNREACHABLE, LOST, UNKNOWN) may still run.  It is noted since when,
-and Mesos is asked again and again.  Its member stays as long as it serves; only one that is silent,
-too, is replaced after `-member-timeout` (`membership/replacement.py`).
+An update with a UUID comes from the task's executor or agent.  One without comes from the master,
+usually in answer to a reconciliation, and lacks the executor's data.
+
+An unreachable task (UNREACHABLE, LOST, UNKNOWN) may still be running.  The model notes since when,
+and Mesos is asked about it repeatedly.  Its member stays for as long as it serves.  It is replaced
+only if it also fails to answer for -member-timeout (`membership/replacement.py`).
 """
 
 from __future__ import annotations
@@ -33,94 +36,111 @@ from etcdmesos.statemachine.context import event_of
 from etcdmesos.untrusted_text import cut_name
 
 FORMER_TASKS = 20
-"""Tasks of members that were replaced, whose logs can still be asked for."""
+"""This many exited tasks of former members are remembered, so that their logs can be requested."""
 
 
 def take_task_update(context: Context) -> Context:
-    """Keep the task's last status, move its member's step along, and acknowledge."""
+    """Acknowledge a task's status update, keep it, and apply it to the task's member."""
     status = event_of(context, e.TaskUpdated).status
     if status.uuid:
-        context = _acknowledge(context, status)
+        context = _acknowledge_or_defer(context, status)
     if status.state is TaskState.GONE_BY_OPERATOR:
         context = context.update(gone_agents=context.model.gone_agents | {status.agent_id})
     mesos = context.model.mesos
-    heard = evolve(mesos, unaccounted=mesos.unaccounted - {status.task_id})
-    if context.model.known_dead(status.task_id) and not _returns(context.model, status):
-        return _take_late_word(context.update(mesos=heard), status)
-    if _answers_an_accept(context, status):
-        return context.update(mesos=heard.asking_for([status.task_id], context.now))
-    known = context.model.tasks
-    before = known.get(status.task_id)
-    if before is not None and status.over and status.task_id in context.model.down:
-        status = evolve(status, last_words=before.complaint)  # why it had to be killed
-    if before is not None and before.network:
-        status = evolve(status, network=before.network)  # only some updates name it
-    if before is None:
-        known = still_known(known, context.model.record, FORMER_TASKS)
+    updated_link = evolve(mesos, unaccounted=mesos.unaccounted - {status.task_id})
+    if context.model.known_dead(status.task_id) and not _disproves_death(context.model, status):
+        return _handle_update_after_death(context.update(mesos=updated_link), status)
+    if _rejects_duplicate_launch(context, status):
+        return context.update(mesos=updated_link.asking_for([status.task_id], context.now))
+    known_tasks = context.model.tasks
+    previous = known_tasks.get(status.task_id)
+    if previous is not None and status.over and status.task_id in context.model.down:
+        # Its etcd was down, so keep the problem that it had to be killed for.
+        status = evolve(status, last_words=previous.complaint)
+    if previous is not None and previous.network:
+        status = evolve(status, network=previous.network)  # Only some updates name the network.
+    if previous is None:
+        known_tasks = still_known(known_tasks, context.model.record, FORMER_TASKS)
     latest = status
-    if before is not None and before.state is status.state and not status.uuid:
-        # The master leaves out what executors said.
-        still_unhealthy = before.complaint and status.healthy is False
-        latest = before if still_unhealthy else evolve(status, data=before.data)
-    context = context.update(tasks={**known, status.task_id: latest}, mesos=heard)
-    context = _note_down(_note_reach(_claim(context, status), status), status)
+    if previous is not None and previous.state is status.state and not status.uuid:
+        # The master repeats the state without the executor's message and data, so keep those.
+        still_unhealthy = previous.complaint and status.healthy is False
+        latest = previous if still_unhealthy else evolve(status, data=previous.data)
+    context = context.update(tasks={**known_tasks, status.task_id: latest}, mesos=updated_link)
+    context = _track_etcd_down(
+        _track_reachability(_match_unrecorded_task(context, status), status), status
+    )
     member = context.model.record.owner(status.task_id)
     if member is None:
-        return _take_stray(context, status)
-    if before is not None and before.state in TAKES_ORDERS and status.state not in TAKES_ORDERS:
+        return _handle_stray_update(context, status)
+    if previous is not None and previous.state in TAKES_ORDERS and status.state not in TAKES_ORDERS:
         lost_at = {member.name: context.now, **context.model.lost_at}
-        known_members = {n: at for n, at in lost_at.items() if context.model.record.member(n)}
-        context = _look_at_once(context.update(lost_at=known_members), member)
-    elif context.model.record.reseed and _agent_is_back(before, status):
+        members_lost_at = {
+            name: at for name, at in lost_at.items() if context.model.record.member(name)
+        }
+        context = _probe_now(context.update(lost_at=members_lost_at), member)
+    elif context.model.record.reseed and _agent_is_back(previous, status):
         context = context.update(lost_at={**context.model.lost_at, member.name: context.now})
-    loaded = before is not None and may_load_data(before) and not may_load_data(latest)
-    if loaded and not status.out_of_reach:
-        context = missed_anew(context, member.name)  # how long it read its data says nothing
-    if status.silent_end and (before is None or before.state is TaskState.STAGING):
-        context = _ask_for_last_words(context, member, status)
-    return _take_member_status(context, member, status)
+    finished_loading = (
+        previous is not None and may_load_data(previous) and not may_load_data(latest)
+    )
+    if finished_loading and not status.out_of_reach:
+        # The time that etcd needed to load its data must not count as absence.
+        context = missed_anew(context, member.name)
+    if status.silent_end and (previous is None or previous.state is TaskState.STAGING):
+        context = _read_executor_stderr(context, member, status)
+    return _handle_member_update(context, member, status)
 
 
-def _agent_is_back(before: TaskStatus | None, status: TaskStatus) -> bool:
+def _agent_is_back(previous: TaskStatus | None, status: TaskStatus) -> bool:
     """Return whether an agent is back to report an exit, and may still have the member's data."""
-    return status.dead and (before is None or before.out_of_reach) and not found_no_data(status)
+    return status.dead and (previous is None or previous.out_of_reach) and not found_no_data(status)
 
 
-def _claim(context: Context, status: TaskStatus) -> Context:
-    """A rebuilt record may lack the task of a member: a running one of its name is that task.  Any
-    other that the record has yet to launch proves the record outdated."""
+def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
+    """Assign a task that the record lacks to its member, or note that it is unexpected.
+
+    A rebuilt record has a placeholder for a member whose task Mesos did not know.  A running task
+    with that member's name replaces it.  Any other task that the record has not launched yet proves
+    that the record is outdated.
+    """
     record = context.model.record
     member = record.member(member_name(status.task_id))
     if member is not None and member.agent_id.startswith(NOWHERE) and status.state in ALIVE:
-        made_up = member.tasks[-1]
+        placeholder = member.tasks[-1]
         task = evolve(
-            made_up,
+            placeholder,
             id=status.task_id,
             agent_id=status.agent_id,
             executor_id=status.executor_id or status.task_id,
         )
-        found = evolve(member, agent_id=task.agent_id, tasks=(task,))
+        matched = evolve(member, agent_id=task.agent_id, tasks=(task,))
         mesos = context.model.mesos
         context = context.update(
-            out_of_reach=without(context.model.out_of_reach, made_up.id),
-            mesos=evolve(mesos, unaccounted=mesos.unaccounted - {made_up.id}),
+            out_of_reach=without(context.model.out_of_reach, placeholder.id),
+            mesos=evolve(mesos, unaccounted=mesos.unaccounted - {placeholder.id}),
         )
-        return context.update_member(evolve(found, sandbox=task.sandbox(record.framework_id)))
+        return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
     if record.owner(status.task_id) is None and is_newer(record, status.task_id):
         return context.update(unexpected=context.model.unexpected | {status.task_id})
     return context
 
 
-def _note_down(context: Context, status: TaskStatus) -> Context:
-    """What the executor says of its etcd; the master leaves that out of its own answers."""
+def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
+    """Record whether the task's etcd is down, and why, according to the status update.
+
+    The master's own updates lack that, so they count only if the task is healthy or has exited.
+    """
     if not (status.uuid or status.healthy or status.over):
         return context
     return with_down(context, status.task_id, said_with(status.data).get(DOWN, ""))
 
 
-def _acknowledge(context: Context, status: TaskStatus) -> Context:
-    """Mesos tells the next scheduler what was not acknowledged; so what can't be put on record now
-    is acknowledged when it can (`take_record`)."""
+def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
+    """Acknowledge a status update, or leave that to `take_record` if it cannot be saved now.
+
+    Mesos resends an update until it is acknowledged, so the next scheduler cannot miss it.
+    """
     if context.model.in_charge:
         return context.emit(c.Acknowledge(status=status))
     mesos = context.model.mesos
@@ -129,50 +149,53 @@ def _acknowledge(context: Context, status: TaskStatus) -> Context:
     )
 
 
-def _returns(model: Model, status: TaskStatus) -> bool:
-    """Whether a task that was called over on hearsay runs after all."""
+def _disproves_death(model: Model, status: TaskStatus) -> bool:
+    """Return whether `status` shows a task running that only the master had reported as gone."""
     return model.tasks[status.task_id].hearsay and status.state in ALIVE
 
 
-def _take_late_word(context: Context, status: TaskStatus) -> Context:
-    """The first proof of death stands; a late word cannot raise the dead."""
+def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
+    """Ignore a late update of a task that is proven dead, but let a final one end its kill."""
     if status.over:
         return context.update(kills=without(context.model.kills, status.task_id))
     return context
 
 
-def _answers_an_accept(context: Context, status: TaskStatus) -> bool:
-    """Whether this is the master's no to an ACCEPT for a task that already runs.
+def _rejects_duplicate_launch(context: Context, status: TaskStatus) -> bool:
+    """Return whether `status` is the master rejecting the launch of a task that already runs.
 
-    Nothing is accepted twice, but if it was, the no would not mean the task.
+    No task should be launched twice.  But if one is, the rejection does not mean that it is dead.
     """
-    known = context.model.tasks.get(status.task_id)
-    vouched_for = known is not None and known.state in (TaskState.STARTING, TaskState.RUNNING)
-    return vouched_for and status.state in REFUSED and not status.uuid
+    previous = context.model.tasks.get(status.task_id)
+    running = previous is not None and previous.state in (TaskState.STARTING, TaskState.RUNNING)
+    return running and status.state in REFUSED and not status.uuid
 
 
-def _note_reach(context: Context, status: TaskStatus) -> Context:
-    """Since when nobody vouches for the task; from now on it is asked for, soon and then seldom."""
-    known, mesos = context.model.out_of_reach, context.model.mesos
+def _track_reachability(context: Context, status: TaskStatus) -> Context:
+    """Record since when the task has been unreachable, or that it no longer is.
+
+    When a task becomes unreachable, the backoff for asking Mesos about such tasks starts over.
+    """
+    unreachable, mesos = context.model.out_of_reach, context.model.mesos
     abandoned = context.model.abandoned
     if not status.out_of_reach:
-        known = without(known, status.task_id)
-        return context.update(out_of_reach=known, abandoned=abandoned - {status.task_id})
+        unreachable = without(unreachable, status.task_id)
+        return context.update(out_of_reach=unreachable, abandoned=abandoned - {status.task_id})
     if status.state is TaskState.LOST:
-        # Told once; who is asked afterwards only says that the task is unknown.
+        # Its agent has unregistered.  Mesos reports that only once, and UNKNOWN from then on.
         context = context.update(abandoned=abandoned | {status.task_id})
-    if status.task_id in known:
+    if status.task_id in unreachable:
         return context
-    first = context.model.settings.reconcile_first
-    soon = evolve(mesos, reconcile_away_at=context.now + first, reconcile_away_wait=first * 2)
-    return context.update(out_of_reach={**known, status.task_id: context.now}, mesos=soon)
+    wait = context.model.settings.reconcile_first
+    link = evolve(mesos, reconcile_away_at=context.now + wait, reconcile_away_wait=wait * 2)
+    return context.update(out_of_reach={**unreachable, status.task_id: context.now}, mesos=link)
 
 
-def _take_stray(context: Context, status: TaskStatus) -> Context:
-    """A task the record does not know: `plan_kills` sees to it while it runs, and it is forgotten
-    when it is over.
+def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
+    """Apply the update of a task that belongs to no member, and forget the task once it has exited.
 
-    One that is out of reach may be so for ever.  Mesos says that it runs when its agent is back.
+    `plan_kills` kills it while it runs.  That stops while it is unreachable, which may be forever.
+    If its agent returns, Mesos reports it as running again.
     """
     if status.over:
         return context.update(
@@ -185,96 +208,112 @@ def _take_stray(context: Context, status: TaskStatus) -> Context:
     return context.update(kills=without(context.model.kills, status.task_id))
 
 
-def _take_member_status(context: Context, member: Member, status: TaskStatus) -> Context:
-    if status.uuid:  # its agent's or executor's own word, not the answer to a question
+def _handle_member_update(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Update `member` in the record according to the new status of one of its tasks."""
+    if status.uuid:
+        # The task has really changed, which explains recent elections: they are not flapping.
         context = context.update(terms=context.model.terms.explained())
     if status.dead:
-        return take_end(_note_data(context, member, status), status)
+        return take_end(_save_data_state_at_exit(context, member, status), status)
     if status.over:
-        return take_silence(_look_at_once(context, member), member)
+        # Only the master says that the task is gone, so check whether the member still answers.
+        return take_silence(_probe_now(context, member), member)
     if status.state in ALIVE:
         record = context.model.record.without_end(status.task_id)
         context, member = context.update(record=record), record.owner(status.task_id) or member
     if status.state is TaskState.RUNNING:
-        context = _look_at_once(_note_served(context, member), member)
+        context = _probe_now(_mark_cluster_served(context, member), member)
     if status.state not in (TaskState.STARTING, TaskState.RUNNING):
         return context
-    context, member = _only_one_runs(context, member, status)
+    context, member = _forget_earlier_tasks(context, member, status)
     if member.data_gone and status.task_id not in context.model.down:
-        # An executor reports nothing before it has taken over the data.
+        # The data is back, because an executor reports nothing before it has taken over the data.
         context = note_turned_up(context) if status.uuid else context
         member = evolve(member, data_gone=False)
     if context.model.record.deferred_restore is not None:
         context = context.update_record(deferred_restore=None)
-    said = said_with(status.data)
-    # Mesos repeats our own KILL without its kill policy to an agent that was away.
-    drained = DRAINING in said and status.task_id not in context.model.kills
+    details = said_with(status.data)
+    # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
+    # that was unreachable.
+    drained = DRAINING in details and status.task_id not in context.model.kills
     updated = evolve(
         advance(member, "started"),
-        hostname=_machine(member, status),
-        sandbox=said.get("sandbox", member.sandbox),
-        etcd_version=cut_name(said.get("etcd_version", member.etcd_version)),
+        hostname=_launch_hostname(member, status),
+        sandbox=details.get("sandbox", member.sandbox),
+        etcd_version=cut_name(details.get("etcd_version", member.etcd_version)),
         leaving=BY_DRAIN if drained else member.leaving,
     )
     return context.update_member(updated)
 
 
-def _note_served(context: Context, member: Member) -> Context:
-    """Its executor saw it serve: it may have acknowledged writes, also if no probe ever finds it
-    with a leader."""
+def _mark_cluster_served(context: Context, member: Member) -> Context:
+    """Save that the cluster has served, because the executor of `member` has seen it serve.
+
+    It may have acknowledged writes, even if no probe ever finds it with a leader.
+    """
     record = context.model.record
     if record.served or record.restore is not None or member.step is Step.REMOVING:
         return context
     return context.update_record(served=True)
 
 
-def _only_one_runs(context: Context, member: Member, status: TaskStatus) -> tuple[Context, Member]:
-    """An executor that has the member's data saw that nobody else uses it: a task of before that is
-    out of sight is a stray, should it ever return."""
-    last = member.tasks[-1]
-    if status.task_id != last.id or len(member.tasks) == 1:
+def _forget_earlier_tasks(
+    context: Context, member: Member, status: TaskStatus
+) -> tuple[Context, Member]:
+    """Drop the member's earlier tasks once its newest has started.  Also return the updated member.
+
+    The new executor has checked that no other process uses the data.  If an earlier, unreachable
+    task ever returns, it is a stray.
+    """
+    newest_task = member.tasks[-1]
+    if status.task_id != newest_task.id or len(member.tasks) == 1:
         return context, member
-    before = [task.id for task in member.tasks[:-1]]
-    member = evolve(member, tasks=(last,))
+    earlier_ids = [task.id for task in member.tasks[:-1]]
+    member = evolve(member, tasks=(newest_task,))
     model, mesos = context.model, context.model.mesos
     return context.update_member(member).update(
-        tasks=without(model.tasks, *before),
-        out_of_reach=without(model.out_of_reach, *before),
-        abandoned=model.abandoned.difference(before),
-        mesos=evolve(mesos, unaccounted=mesos.unaccounted.difference(before)),
+        tasks=without(model.tasks, *earlier_ids),
+        out_of_reach=without(model.out_of_reach, *earlier_ids),
+        abandoned=model.abandoned.difference(earlier_ids),
+        mesos=evolve(mesos, unaccounted=mesos.unaccounted.difference(earlier_ids)),
     ), member
 
 
-def _note_data(context: Context, member: Member, status: TaskStatus) -> Context:
-    """Save what an executor's last update says about the data: whether it is gone, and the agent's
-    work directory, which a rebuilt record lacks and a container with an image needs.
+def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Save whether the member's data is gone, and where it is, from its task's final update.
 
-    A machine with another name may only have the address of the one that has the data, so it cannot
-    prove that the data is gone.
+    The update names the agent's work directory, which a rebuilt record lacks, and which a container
+    with an image needs.
     """
-    said = said_with(status.data)
-    same_machine = _machine(member, status) == member.hostname and not found_by_name_only(member)
-    gone = found_no_data(status) and same_machine
-    sandbox = with_work_dir(member.sandbox, said.get("sandbox", ""))
-    if gone:
+    details = said_with(status.data)
+    # A machine with another name may merely have the address of the machine with the data, so it
+    # cannot prove that the data is gone.
+    same_machine = _launch_hostname(member, status) == member.hostname and not found_by_name_only(
+        member
+    )
+    data_gone = found_no_data(status) and same_machine
+    sandbox = with_work_dir(member.sandbox, details.get("sandbox", ""))
+    if data_gone:
         context = note_missed(context, member)
     elif status.state is TaskState.KILLED or status.task_id != member.tasks[-1].id:
-        gone = member.data_gone  # this is not the result of another look
-    return context.update_member(evolve(member, sandbox=sandbox, data_gone=gone))
+        data_gone = member.data_gone  # A killed or earlier task says nothing new about the data.
+    return context.update_member(evolve(member, sandbox=sandbox, data_gone=data_gone))
 
 
-def _machine(member: Member, status: TaskStatus) -> str:
-    """What the machine was called on which that task of `member` was launched."""
-    given = next(task.given for task in member.tasks if task.id == status.task_id)
-    return given.get(MACHINE, member.hostname)
+def _launch_hostname(member: Member, status: TaskStatus) -> str:
+    """Return the hostname of the machine on which the member's task in `status` was launched."""
+    launch_config = next(task.given for task in member.tasks if task.id == status.task_id)
+    return launch_config.get(MACHINE, member.hostname)
 
 
 def take_silence(context: Context, member: Member) -> Context:
-    """Tasks that the master calls over, and nobody saw end, count as dead once `member` has
-    answered nothing for a while: they may be cut off from the master alone."""
+    """Mark tasks that only the master reports as gone as dead, once their member is silent too.
+
+    The master's report alone is no proof: the agent may be cut off from the master only.
+    """
     model = context.model
-    quiet = silent_for(model, member, context.now) > model.settings.probe_patience
-    if not quiet or serves_others(member, assess(model, context.now)):
+    silent = silent_for(model, member, context.now) > model.settings.probe_patience
+    if not silent or serves_others(member, assess(model, context.now)):
         return context
     for task in member.tasks:
         status = model.tasks.get(task.id)
@@ -284,11 +323,11 @@ def take_silence(context: Context, member: Member) -> Context:
 
 
 def take_end(context: Context, status: TaskStatus) -> Context:
-    """What proves the end of a member's task is recorded: nobody may say it a second time."""
+    """Save that a member's task is proven dead, because Mesos may never report that again."""
     model = context.model
-    # Nothing more is to be heard of it, and the master may know nothing.
+    # Stop reconciling the task: no more updates will come, and the master may not know it.
     unaccounted = model.mesos.unaccounted - {status.task_id}
-    ended = context.update(
+    updated = context.update(
         mesos=evolve(model.mesos, unaccounted=unaccounted),
         tasks={**model.tasks, status.task_id: status},
         record=model.record.with_end(status.task_id, status.state.value),
@@ -296,46 +335,52 @@ def take_end(context: Context, status: TaskStatus) -> Context:
         kills=without(model.kills, status.task_id),
         out_of_reach=without(model.out_of_reach, status.task_id),
     )
-    after = ended.model
-    if not quorum_impossible(configurations(after.record), dead_names(after), frozenset()):
-        return ended
-    # What was committed while there was a quorum says nothing of what may come together again.
-    return ended.update(progress=evolve(after.progress, lost_at=context.now))
+    new_model = updated.model
+    if not quorum_impossible(configurations(new_model.record), dead_names(new_model), frozenset()):
+        return updated
+    # Too many voters are dead for a quorum.  Test writes that succeeded until now must not count as
+    # proof that restarted members can commit writes.
+    return updated.update(progress=evolve(new_model.progress, lost_at=context.now))
 
 
-def _ask_for_last_words(context: Context, member: Member, status: TaskStatus) -> Context:
-    """Its executor never said anything to Mesos, which so does not know why it ended."""
-    framework = context.model.record.framework_id
-    return context.emit(c.ReadLastWords(member=member.name, status=status, framework_id=framework))
+def _read_executor_stderr(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Request the stderr of an executor that exited before it reported anything to Mesos.
+
+    Mesos does not know the cause of such an exit.
+    """
+    framework_id = context.model.record.framework_id
+    return context.emit(
+        c.ReadLastWords(member=member.name, status=status, framework_id=framework_id)
+    )
 
 
 def take_last_words(context: Context) -> Context:
-    """Keep what an executor wrote last with the end of its task."""
+    """Add the last lines of an executor's stderr to the explanation of its task's failure."""
     event = event_of(context, e.LastWordsRead)
     if not event.text:
         return context
     return explain_end(context, event.member, event.status, f"its stderr ends with: {event.text}")
 
 
-def explain_end(context: Context, member: str, status: TaskStatus, words: str) -> Context:
-    """Have all that is said of this end of a task of `member` go on with `words`."""
-    model, explained = context.model, evolve(status, last_words=words)
+def explain_end(context: Context, name: str, status: TaskStatus, explanation: str) -> Context:
+    """Append `explanation` wherever the model describes this exit of a task of the member `name`.
+
+    That is in the task's status, and in the last failure of a bootstrap or of adding a member.
+    """
+    model, explained = context.model, evolve(status, last_words=explanation)
     if model.tasks.get(status.task_id) == status:
         context = context.update(tasks={**model.tasks, status.task_id: explained})
-    before, after = of_an_end(member, status), of_an_end(member, explained)
+    old_reason, new_reason = of_an_end(name, status), of_an_end(name, explained)
 
-    def with_words(failure: tuple[Reason, ...]) -> tuple[Reason, ...]:
-        return tuple(after if reason == before else reason for reason in failure)
+    def with_explanation(failure: tuple[Reason, ...]) -> tuple[Reason, ...]:
+        return tuple(new_reason if reason == old_reason else reason for reason in failure)
 
-    attempts = evolve(model.attempts, last_failure=with_words(model.attempts.last_failure))
-    context = context.update_bootstrap(last_failure=with_words(model.bootstrap.last_failure))
+    attempts = evolve(model.attempts, last_failure=with_explanation(model.attempts.last_failure))
+    context = context.update_bootstrap(last_failure=with_explanation(model.bootstrap.last_failure))
     return context.update(attempts=attempts)
 
 
-def _look_at_once(context: Context, member: Member) -> Context:
+def _probe_now(context: Context, member: Member) -> Context:
     """Probe `member` now instead of at the next interval."""
     view = evolve(context.model.view(member.name), probe_at=context.now)
     return context.update(views={**context.model.views, member.name: view})
-
-
-# What executors report of themselves, in answer to orders.

@@ -1,4 +1,4 @@
-"""TODO."""
+"""This query ranks members by which should leave the cluster first."""
 
 from __future__ import annotations
 
@@ -10,13 +10,18 @@ from etcdmesos.cluster.state.record import Member
 
 
 def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Member]:
-    """`members`, starting with the one that would be removed first."""
-    zones = Counter((m.region, m.zone) for m in members)
+    """Return `members` sorted so that the one to remove first comes first.
 
-    def order(member: Member) -> tuple[int, bool, int, int]:
-        crowded = zones[member.region, member.zone]
-        # A move has time, and on the way out those that have just come leave with it, too.
+    Members that are marked to leave come first.  Ties go to followers, then to members in the
+    fullest zone, then to the newest member.
+    """
+    zone_sizes = Counter((m.region, m.zone) for m in members)
+
+    def sort_key(member: Member) -> tuple[int, bool, int, int]:
+        zone_size = zone_sizes[member.region, member.zone]
+        # Leaving because the whole cluster moves is less urgent.  A move can wait, and a move-out
+        # also marks the members that have just joined.
         urgency = 0 if member.leaves_alone else 1 if member.leaving else 2
-        return urgency, member.id == state.leader, -crowded, -member.number
+        return urgency, member.id == state.leader, -zone_size, -member.number
 
-    return sorted(members, key=order)
+    return sorted(members, key=sort_key)
