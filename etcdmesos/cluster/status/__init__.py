@@ -1,1 +1,1 @@
-"""Everything that puts decisions into words, for people and their tools.  Decides nothing."""
+"""Describes the cluster and the scheduler's decisions to operators and tools.  Decides nothing."""

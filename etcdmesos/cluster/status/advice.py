@@ -17,7 +17,9 @@ class FindingAdvice:
 
     names: tuple[str, ...]
     means: str
+    """What the finding means."""
     do: str
+    """What the operator should do about it."""
     reasons: tuple[str, ...]
     """The codes of the reasons that have the same advice."""
 
@@ -54,15 +56,21 @@ class Advice:
 
 
 def read_advice() -> Advice:
+    """Parse advice.yaml, which is shipped in this package."""
     source = pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml") or b""
     parts = load(source.decode(), "advice.yaml")
     findings = tuple(
-        FindingAdvice(_split(names), entry["means"], entry["do"], _split(entry.get("reasons", "")))
+        FindingAdvice(
+            _split_names(names), entry["means"], entry["do"], _split_names(entry.get("reasons", ""))
+        )
         for names, entry in parts.pop("findings").items()
     )
-    reasons = {name: text for names, text in parts.pop("reasons").items() for name in _split(names)}
+    reasons = {
+        name: text for names, text in parts.pop("reasons").items() for name in _split_names(names)
+    }
     return Advice(findings=findings, reasons=reasons, **parts)
 
 
-def _split(names: str) -> tuple[str, ...]:
+def _split_names(names: str) -> tuple[str, ...]:
+    """Split a comma-separated list of names from advice.yaml."""
     return tuple(names.split(", ")) if names else ()

@@ -1,4 +1,4 @@
-"""The state of backups, for people and their tools."""
+"""Describes the backups for the admin API and the history."""
 
 from __future__ import annotations
 
@@ -19,38 +19,38 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.change_log import log_news, log_stats
+from etcdmesos.cluster.status.change_log import change_log_stats, log_news
 
 
-def remedy(model: Model) -> Reason | None:
-    """What there is to restore from; None when no backups are taken."""
-    settings, made = model.settings.backups, installation(model).newest
+def newest_backup_reason(model: Model) -> Reason | None:
+    """Name the newest backup, or say why there is none.  Return None if backups are disabled."""
+    settings, newest = model.settings.backups, installation(model).newest
     if settings is None:
         return None
-    if made is None and model.backups.catalogue is None:
+    if newest is None and model.backups.catalogue is None:
         return Reason(Code.BACKUPS_NOT_READ)
     if missing := missing_backups(model):
         return Reason(Code.BACKUPS_MISSING, said=missing)
-    if made is None:
+    if newest is None:
         return Reason(Code.NO_BACKUP, target=settings.target)
-    code = Code.NEWEST_BACKUP_OF_SURVIVOR if made.survivor else Code.NEWEST_BACKUP
-    return Reason(code, backup=made.name, revision=made.revision, target=settings.target)
+    code = Code.NEWEST_BACKUP_OF_SURVIVOR if newest.survivor else Code.NEWEST_BACKUP
+    return Reason(code, backup=newest.name, revision=newest.revision, target=settings.target)
 
 
 def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
-    """The `backups` of /stats; None when none are taken."""
+    """Return the field `backups` of /stats, or None if backups are disabled."""
     settings, view = model.settings.backups, model.backups
     if settings is None:
         return None
-    made = installation(model).newest
+    newest = installation(model).newest
     return {
         "target": settings.target,
-        "newest": _described(model, made) if made else None,
+        "newest": _backup_json(model, newest) if newest else None,
         "last_drill": described_drill(last_drill(model)),
-        "change_log": log_stats(model, now),
+        "change_log": change_log_stats(model, now),
         "count": len(installation(model).by_name) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
-        "under_way": _progress(view.run) if view.run else None,
+        "under_way": _backup_run_json(view.run) if view.run else None,
         "failures_in_a_row": view.failures,
         "failure": view.failure,
         "tidying_failure": view.tidying,
@@ -60,24 +60,24 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 
 def listed(model: Model) -> dict[str, Any]:
-    """The body of GET /backups: those that count, newest first, as last read."""
+    """Return the body of GET /backups: the backups in the last listing, newest first."""
     settings, view = model.settings.backups, model.backups
     backups = view.catalogue.backups if view.catalogue else ()
-    lines, windows = timelines(view.catalogue) if view.catalogue else (), restorable(model)
+    all_timelines, windows = timelines(view.catalogue) if view.catalogue else (), restorable(model)
     return {
         "target": settings.target if settings else None,
-        **s3_server(model),
+        **s3_settings(model),
         "restore_s3_endpoint": model.settings.restore.s3_endpoint,
         "restore_s3_region": model.settings.restore.s3_region,
         "restore_s3_addressing": model.settings.restore.s3_addressing,
-        "backups": [_described(model, manifest) for manifest in backups],
-        "timelines": [timeline.described(windows) for timeline in lines],
+        "backups": [_backup_json(model, manifest) for manifest in backups],
+        "timelines": [timeline.described(windows) for timeline in all_timelines],
         "trouble": str(check_trouble(model) or trouble(model) or ""),
     }
 
 
-def s3_server(model: Model) -> dict[str, str]:
-    """What else a client needs to find the target."""
+def s3_settings(model: Model) -> dict[str, str]:
+    """Return the S3 settings that a client needs besides the URL of the backup target."""
     settings = model.settings.backups
     return {
         "s3_endpoint": settings.s3_endpoint if settings else "",
@@ -86,7 +86,8 @@ def s3_server(model: Model) -> dict[str, str]:
     }
 
 
-def _described(model: Model, manifest: Manifest) -> dict[str, Any]:
+def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
+    """Describe one backup for the admin API."""
     return {
         "name": manifest.name,
         "taken_at": manifest.taken_at,
@@ -100,13 +101,14 @@ def _described(model: Model, manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
-        **purpose(manifest, [one.before for one in model.record.restores]),
+        **purpose(manifest, [restore.before for restore in model.record.restores]),
         "drill": described_drill(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
 
 
-def _progress(run: BackupRun) -> dict[str, Any]:
+def _backup_run_json(run: BackupRun) -> dict[str, Any]:
+    """Describe the backup that is in progress for the admin API."""
     report = run.report
     return {
         "name": run.name,
@@ -118,7 +120,7 @@ def _progress(run: BackupRun) -> dict[str, Any]:
 
 
 def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """What a step changed, and whether somebody should look."""
+    """Yield a history text for each change to the backups, and whether it is a warning."""
     if after.follower is not before.follower:
         yield from log_news(before, after)
     if after.checks.fault not in ("", before.checks.fault):
@@ -126,19 +128,20 @@ def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.flawless
-    was, view = before.backups, after.backups
-    if was is view:
+    old_view, view = before.backups, after.backups
+    if old_view is view:
         return
-    if view.taken > was.taken and view.last is not None:
-        made = view.last
-        whose = f", from {made.member} without quorum" if made.survivor else ""
+    if view.taken > old_view.taken and view.last is not None:
+        backup = view.last
+        survivor_note = f", from {backup.member} without quorum" if backup.survivor else ""
         yield (
-            f"{made.name} is complete: {made.size} bytes at revision {made.revision}{whose}",
+            f"{backup.name} is complete: {backup.size} bytes at revision {backup.revision}"
+            f"{survivor_note}",
             False,
         )
-    if view.failed > was.failed:
+    if view.failed > old_view.failed:
         yield f"failed: {view.failure}", True
-    deleted = before.under_way(DeleteBackup)
-    listed_anew = view.catalogue is not was.catalogue
-    if deleted is not None and not after.under_way(DeleteBackup) and listed_anew:
-        yield f"{deleted.name} was deleted", False
+    deletion = before.under_way(DeleteBackup)
+    catalogue_changed = view.catalogue is not old_view.catalogue
+    if deletion is not None and not after.under_way(DeleteBackup) and catalogue_changed:
+        yield f"{deletion.name} was deleted", False

@@ -21,7 +21,7 @@ from etcdmesos.units import iso
 
 CA_NOTICE = 2.0
 """The warning about a CA certificate begins this many certificate lifetimes before its expiry."""
-OWN_NOTICE = 1 / 3
+MEMBER_WARNING_LIFETIMES = 1 / 3
 """The warning about a member's own certificate begins when this part of a lifetime is left."""
 
 
@@ -37,34 +37,42 @@ def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(code, until=iso(tls.until))
     affected: dict[Code, dict[str, float]] = {}
     for member in model.record.members:
-        for code, until in _of_member(model, member, tls, now):
+        for code, until in _member_expiries(model, member, tls, now):
             affected.setdefault(code, {})[member.name] = until
-    for code, dates in affected.items():
-        earliest = {} if code is Code.LOADED_CA_UNKNOWN else {"until": iso(min(dates.values()))}
-        yield Reason(code, members=tuple(dates), **earliest)
+    for code, expiry_by_member in affected.items():
+        earliest = (
+            {} if code is Code.LOADED_CA_UNKNOWN else {"until": iso(min(expiry_by_member.values()))}
+        )
+        yield Reason(code, members=tuple(expiry_by_member), **earliest)
 
 
-def _of_member(
+def _member_expiries(
     model: Model, member: Member, tls: TlsSettings, now: float
 ) -> Iterator[tuple[Code, float]]:
-    """Yield what expires for `member` before the scheduler's CA does, and when."""
+    """Yield a code and an expiry time for each certificate of the member that needs a warning.
+
+    These are a CA that expires before the scheduler's does, and the member's own certificate if it
+    was not renewed.  The time is 0 if the member does not report which CA it has loaded.
+    """
     view, unix_now = certificate_view(model, member), model.unix_time(now)
     if view is None or expired_at(model, member, now) is not None:
         return
     if view.report is None:
-        wanted = current_launch_config(model.record, model.settings)["authority"]
-        if view.times_asked >= QUESTIONS and member.given.get("authority") != wanted:
+        wanted_ca = current_launch_config(model.record, model.settings)["authority"]
+        if view.times_asked >= QUESTIONS and member.given.get("authority") != wanted_ca:
             yield Code.LOADED_CA_UNKNOWN, 0.0
         return
     expiry = view.report.expiry
-    soon = min(tls.until, unix_now + CA_NOTICE * tls.lifetime)
-    if expiry.chain_until < soon and loaded_other_ca(model, member):
+    warning_horizon = min(tls.until, unix_now + CA_NOTICE * tls.lifetime)
+    if expiry.chain_until < warning_horizon and loaded_other_ca(model, member):
         yield Code.LOADED_CA_EXPIRES, expiry.chain_until
-    if expiry.own_until < min(expiry.chain_until, unix_now + OWN_NOTICE * tls.lifetime):
+    if expiry.own_until < min(
+        expiry.chain_until, unix_now + MEMBER_WARNING_LIFETIMES * tls.lifetime
+    ):
         yield Code.CERTIFICATE_NOT_RENEWED, expiry.own_until
 
 
-def expiry_recovery(model: Model, now: float) -> Reason | None:
+def expiry_recovery_reason(model: Model, now: float) -> Reason | None:
     """Return what the recovery from expired certificates does or waits for, or None."""
     for member in expired_voters(model, now):
         blocker = gate.blocker(model, StopTask.of(member.tasks[-1]), now)

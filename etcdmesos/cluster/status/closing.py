@@ -1,4 +1,8 @@
-"""What people are told about a cluster that is being closed, is closed, or is being reopened."""
+"""Describes a cluster that is being closed, is closed, or is being reopened.
+
+An operator closes a cluster before moving it to another data centre.  An etcd alarm then stops all
+writes, and the last of them are stored at the backup target.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
 
-_CODES = {
+_STAGE_CODES = {
     ClosureStage.STOPPING: Code.STOPPING_WRITES,
     ClosureStage.STORING: Code.STORING_LAST_WRITES,
     ClosureStage.CLOSED: Code.CLUSTER_CLOSED,
@@ -24,27 +28,36 @@ _CODES = {
 }
 
 
-def of_the_closure(model: Model, now: float) -> Reason | None:
-    """How far closing or reopening is; None if the cluster is open."""
+def closure_reason(model: Model, now: float) -> Reason | None:
+    """Return the stage of closing or reopening as a reason.
+
+    For an open cluster, return None, unless etcd still has the alarm that closed it.
+    """
     closure = model.record.closure
     if closure is None:
-        raised = any(map(is_closing, assess(model, now).alarms))
-        return Reason(Code.CLOSING_ALARM_LEFT, said=model.closing.failure) if raised else None
-    code, said = _CODES[closure.stage], _failure(model, now)
+        has_closing_alarm = any(map(is_closing, assess(model, now).alarms))
+        return (
+            Reason(Code.CLOSING_ALARM_LEFT, said=model.closing.failure)
+            if has_closing_alarm
+            else None
+        )
+    code, failure = _STAGE_CODES[closure.stage], _stage_failure(model, now)
     if closure.stage is ClosureStage.CLOSED:
-        return Reason(code, revision=closure.revision, since=iso(closure.began), said=said)
+        return Reason(code, revision=closure.revision, since=iso(closure.began), said=failure)
     if closure.stage is ClosureStage.STORING:
-        return Reason(code, revision=closure.revision, backup=why_backup(model.follower), said=said)
-    return Reason(code, said=said)
+        return Reason(
+            code, revision=closure.revision, backup=why_backup(model.follower), said=failure
+        )
+    return Reason(code, said=failure)
 
 
-def _failure(model: Model, now: float) -> str:
-    """Why the present stage does not get on; "" if nothing has failed."""
-    closure, follower, state = model.record.closure, model.follower, assess(model, now)
+def _stage_failure(model: Model, now: float) -> str:
+    """Return why the current stage of the closure makes no progress, or "" if nothing failed."""
+    closure, follower, health = model.record.closure, model.follower, assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
-        lost = not state.serving and not health_unknown(model, state, now)
-        return "the cluster has no quorum" if lost else model.closing.failure
+        quorum_lost = not health.serving and not health_unknown(model, health, now)
+        return "the cluster has no quorum" if quorum_lost else model.closing.failure
     if closure.closed_at and in_doubt(model, now) and model.closing.failure:
         return f"the alarm cannot be raised again: {model.closing.failure}"
     if closure.stage is ClosureStage.CLOSED:
@@ -56,13 +69,13 @@ def _failure(model: Model, now: float) -> str:
     needs_backup = follower.base is None or (closure.closed_at and why_backup(follower))
     if needs_backup and model.backups.failures:
         return f"the backup failed: {model.backups.failure}"
-    if follower.situation.member is None or (needs_backup and not state.serving):
+    if follower.situation.member is None or (needs_backup and not health.serving):
         return "too few members answer"
     return f"the changes cannot be read: {follower.read_failure}" if follower.read_failure else ""
 
 
 def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
-    """The `closure` of /stats; None if the cluster is open."""
+    """Return the field `closure` of /stats, or None if the cluster is open."""
     closure = model.record.closure
     if closure is None:
         return None
@@ -71,32 +84,36 @@ def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
         "began": iso(closure.began),
         "revision": closure.revision or None,
         "checking_users": checking_users(model, now),
-        "failure": _failure(model, now),
-        "text": str(of_the_closure(model, now)),
+        "failure": _stage_failure(model, now),
+        "text": str(closure_reason(model, now)),
     }
 
 
-def closure_news(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
-    """What a step changed about it."""
-    was, closure = before.record.closure, after.record.closure
-    if was == closure or not (before.in_charge and after.in_charge):
+def closure_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
+    """Yield the history entries for a step that changed the closure."""
+    old_closure, closure = before.record.closure, after.record.closure
+    if old_closure == closure or not (before.in_charge and after.in_charge):
         return
     if closure is None:
         refusal = after.closing.refusal
-        yield _entry(f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS}")
+        yield _closure_warning(f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS}")
         return
-    if was is not None and was.closed_at and closure.stage is ClosureStage.STORING:
-        wrote = closure.revision > was.revision
-        what = "writes were accepted" if wrote else why_backup(after.follower) or "data has changed"
-        yield _entry(
-            f"{what} after the cluster was closed at revision {was.revision}; any cluster already "
-            "restored from it lacks these changes"
+    if old_closure is not None and old_closure.closed_at and closure.stage is ClosureStage.STORING:
+        accepted_writes = closure.revision > old_closure.revision
+        change = (
+            "writes were accepted"
+            if accepted_writes
+            else why_backup(after.follower) or "data has changed"
         )
-    if (reason := of_the_closure(after, now)) is not None:
+        yield _closure_warning(
+            f"{change} after the cluster was closed at revision {old_closure.revision}; any "
+            "cluster already restored from it lacks these changes"
+        )
+    if (reason := closure_reason(after, now)) is not None:
         yield HistoryEntry(kind=HistoryKind.CLOSURE, text=str(reason), reason=str(reason.code))
 
 
-def _entry(text: str) -> HistoryEntry:
+def _closure_warning(text: str) -> HistoryEntry:
     return HistoryEntry(kind=HistoryKind.CLOSURE, text=text, warning=True)
 
 

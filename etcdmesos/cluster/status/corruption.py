@@ -1,4 +1,4 @@
-"""What the comparisons of the members' data have shown, for people and their tools."""
+"""Reports the results of comparing the members' data."""
 
 from __future__ import annotations
 
@@ -12,20 +12,26 @@ from etcdmesos.etcd.hashes import Comparison
 from etcdmesos.units import iso
 
 
-def corruption(model: Model) -> Iterator[tuple[str, Reason]]:
-    """What is known to differ, each with the member's name, or "" for the whole cluster."""
+def corruption_reasons(model: Model) -> Iterator[tuple[str, Reason]]:
+    """Yield a member's name and a reason for each known corruption.
+
+    The name is "" if the members differ and no majority agrees.
+    """
     for member in model.record.members:
         if member.corrupt:
             yield member.name, Reason(Code.MEMBER_CORRUPT, member=member.name)
     if model.comparison.split:
-        last = model.comparison.last
-        revision = next((found.revision for found in last.hashes.values()), 0)
-        shown = tuple(_evidence(last, name) for name in sorted({*last.hashes, *last.disputed}))
-        yield "", Reason(Code.NO_MAJORITY_AGREES, revision=revision, hashes=shown)
+        comparison = model.comparison.last
+        revision = next((member_hash.revision for member_hash in comparison.hashes.values()), 0)
+        evidence = tuple(
+            _describe_evidence(comparison, name)
+            for name in sorted({*comparison.hashes, *comparison.disputed})
+        )
+        yield "", Reason(Code.NO_MAJORITY_AGREES, revision=revision, hashes=evidence)
 
 
-def _evidence(comparison: Comparison, name: str) -> str:
-    """The member's hash, and its revisions if they differ from another member's."""
+def _describe_evidence(comparison: Comparison, name: str) -> str:
+    """Describe the member's hash, and its revisions if they contradict another member's."""
     facts = [f"hash {comparison.hashes[name].value}"] if name in comparison.hashes else []
     position = comparison.positions.get(name)
     if position and any(map(position.contradicts, comparison.positions.values())):
@@ -36,34 +42,34 @@ def _evidence(comparison: Comparison, name: str) -> str:
 
 
 def comparison_stats(model: Model) -> dict[str, Any] | None:
-    """The `comparison` of /stats; None if the members are not compared."""
+    """Return the field `comparison` of /stats, or None if comparisons are disabled."""
     if not model.settings.compare_interval:
         return None
     view, last = model.comparison, model.comparison.last
     return {
         "at": iso(model.unix_time(view.last_asked_at)) if last.conclusive else "",
-        "revision": next((one.revision for one in last.hashes.values()), None),
-        "hashes": {name: one.value for name, one in sorted(last.hashes.items())},
+        "revision": next((member_hash.revision for member_hash in last.hashes.values()), None),
+        "hashes": {name: member_hash.value for name, member_hash in sorted(last.hashes.items())},
         "failure": view.failure,
     }
 
 
-def corruption_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """What a step has found or repaired."""
+def corruption_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the history entries for corruption that a step has found or repaired."""
     if before.record is after.record and before.comparison is after.comparison:
         return
-    known = {(name, reason.code) for name, reason in corruption(before)}
-    for name, reason in corruption(after):
-        if (name, reason.code) not in known:
-            yield _entry(str(reason), str(reason.code), warning=True)
+    already_reported = {(name, reason.code) for name, reason in corruption_reasons(before)}
+    for name, reason in corruption_reasons(after):
+        if (name, reason.code) not in already_reported:
+            yield _member_entry(str(reason), str(reason.code), warning=True)
     for suspect in after.record.suspect_logs:
         if suspect not in before.record.suspect_logs:
             source = f"may come from {suspect.member}" if suspect.member else "failed its drill"
             text = f"the change log after revision {suspect.after} is suspect, because it {source}"
-            yield _entry(text, warning=True)
+            yield _member_entry(text, warning=True)
     if (removed := before.record.corrupt_removed) and not after.record.corrupt_removed:
-        yield _entry(f"{removed} was replaced, and all members have the same data")
+        yield _member_entry(f"{removed} was replaced, and all members have the same data")
 
 
-def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
+def _member_entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
     return HistoryEntry(kind=HistoryKind.MEMBER, text=text, reason=reason, warning=warning)

@@ -1,4 +1,4 @@
-"""TODO."""
+"""Describes a defragmentation of the members for the admin API and the history."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.units import iso
 
 
-def remedy(model: Model) -> Reason:
-    """What is done, or to be done, about NOSPACE."""
+def nospace_remedy(model: Model) -> Reason:
+    """Return the defragmentation step in progress, or else advice on the NOSPACE alarm."""
     run = model.defrag
-    failed = (run.outcome,) if run is not None and run.outcome is not None and run.failed else ()
-    return doing(model) or Reason(Code.DEFRAG_ADVISED, because=failed)
+    failure = (run.outcome,) if run is not None and run.outcome is not None and run.failed else ()
+    return doing(model) or Reason(Code.DEFRAG_ADVISED, because=failure)
 
 
 def defrag_stats(model: Model) -> dict[str, Any] | None:
-    """The `defrag` of /stats: the last run; None when there was none."""
+    """Return the field `defrag` of /stats, which describes the last run, or None."""
     run = model.defrag
     if run is None:
         return None
@@ -29,35 +29,37 @@ def defrag_stats(model: Model) -> dict[str, Any] | None:
         "under_way": run.under_way,
         "member": member_asked(model),
         "left": list(run.left),
-        "done": [_told(one) for one in run.done],
+        "done": [_result_json(result) for result in run.done],
         "outcome": str(run.outcome or ""),
         "failed": run.failed,
     }
 
 
-def _told(one: Defragmented) -> dict[str, Any]:
-    sizes = {"before": one.before, "after": one.after}
-    return {"member": one.member, **sizes, "text": str(_freed(one))}
+def _result_json(result: Defragmented) -> dict[str, Any]:
+    """Describe the defragmentation of one member for the admin API."""
+    sizes = {"before": result.before, "after": result.after}
+    return {"member": result.member, **sizes, "text": str(_result_reason(result))}
 
 
-def _freed(sizes: Defragmented) -> Reason:
-    before, after = mebibytes(sizes.before), mebibytes(sizes.after)
-    if not sizes.freed and before != after:
-        return Reason(Code.MEMBER_GREW, member=sizes.member, before=before, after=after)
-    amounts = {"freed": mebibytes(sizes.freed), "before": before, "after": after}
-    return Reason(Code.MEMBER_DEFRAGMENTED, member=sizes.member, **amounts)
+def _result_reason(result: Defragmented) -> Reason:
+    """Report how much space a member's defragmentation freed, or that its database grew."""
+    before, after = mebibytes(result.before), mebibytes(result.after)
+    if not result.freed and before != after:
+        return Reason(Code.MEMBER_GREW, member=result.member, before=before, after=after)
+    amounts = {"freed": mebibytes(result.freed), "before": before, "after": after}
+    return Reason(Code.MEMBER_DEFRAGMENTED, member=result.member, **amounts)
 
 
-def defrag_news(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
-    """What a step changed, and whether somebody should look."""
-    was, run = before.defrag, after.defrag
-    if run is None or run is was:
+def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
+    """Yield a reason for each change in the defragmentation, and whether it is a warning."""
+    old_run, run = before.defrag, after.defrag
+    if run is None or run is old_run:
         return
-    if was is None or was.began != run.began:
+    if old_run is None or old_run.began != run.began:
         code = Code.DEFRAG_BEGUN_EARLY if run.early else Code.DEFRAG_BEGUN
         yield Reason(code, members=run.left), False
-    known = was.done if was is not None and was.began == run.began else ()
-    for one in run.done[len(known) :]:
-        yield _freed(one), False
-    if run.outcome is not None and (was is None or was.under_way):
+    already_reported = old_run.done if old_run is not None and old_run.began == run.began else ()
+    for result in run.done[len(already_reported) :]:
+        yield _result_reason(result), False
+    if run.outcome is not None and (old_run is None or old_run.under_way):
         yield run.outcome, run.failed

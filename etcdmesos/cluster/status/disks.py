@@ -1,4 +1,4 @@
-"""What operators are told about slow disks."""
+"""Reports members with slow disks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 
 def latencies(model: Model, now: float) -> dict[str, float]:
-    """The recent fsync latency of each member that answers, in seconds, by name."""
+    """Return the recent fsync latency of each responding member, in seconds, by name."""
     return {
         member.name: latency
         for member in model.record.members
@@ -19,18 +19,18 @@ def latencies(model: Model, now: float) -> dict[str, float]:
     }
 
 
-def slow_disks(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
-    """Each member with a slow disk, with the warning."""
-    measured = latencies(model, now)
+def slow_disk_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
+    """Yield the name of each member that has a slow disk, and the warning."""
+    latency_by_name = latencies(model, now)
     for member in model.record.members:
-        if member.name in measured and model.view(member.name).disk.slow:
-            where = {"member": member.name, "hostname": member.hostname or member.host}
-            milliseconds = round(1000 * measured[member.name])
-            yield member.name, Reason(Code.DISK_SLOW, milliseconds=milliseconds, **where)
+        if member.name in latency_by_name and model.view(member.name).disk.slow:
+            details = {"member": member.name, "hostname": member.hostname or member.host}
+            milliseconds = round(1000 * latency_by_name[member.name])
+            yield member.name, Reason(Code.DISK_SLOW, milliseconds=milliseconds, **details)
 
 
-def slow_leader_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Why the scheduler moves leadership without being asked."""
+def slow_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a history entry if the step began to move leadership away from a slow disk."""
     if after.slow_leader_relieved_at != before.slow_leader_relieved_at:
         reason = Reason(Code.LEADER_DISK_SLOW, member=after.handover.member)
         text, code = str(reason), str(reason.code)

@@ -1,6 +1,7 @@
-"""An entry of the history: what the log, GET /v1/events and etcd-mesos-ctl events have lines of.
+"""Defines an entry of the history, and formats parts of the status as single lines.
 
-Apart from what fills it, as the operator's commands need no more than this.
+The log, GET /v1/events and `etcd-mesos-ctl events` show these entries.  This module is separate
+from the code that creates them, because the client and `etcd-mesos-ctl` need nothing else.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from etcdmesos.untrusted_text import cut
 
 
 class HistoryKind(enum.Enum):
-    """What an event is about; the names never change."""
+    """The subject of a history entry.  The values are public and never change."""
 
     PHASE = "phase"
     AVAILABILITY = "availability"
@@ -25,6 +26,7 @@ class HistoryKind(enum.Enum):
     LEADER = "leader"
     """Another member leads etcd."""
     LEADERSHIP = "leadership"
+    """The active scheduler has changed, or a standby has stopped."""
     MASTER = "master"
     RECORD = "record"
     MEMBER = "member"
@@ -38,38 +40,45 @@ class HistoryKind(enum.Enum):
     TASK = "task"
     LAUNCH = "launch"
     END = "end"
+    """The scheduler is stopping a task or an executor."""
     FAILURE = "failure"
 
 
 @frozen(kw_only=True)
 class HistoryEntry:
-    """One thing that happened."""
+    """One event in the cluster's history."""
 
     kind: HistoryKind
     text: str = field(converter=cut)
-    """One line."""
+    """A description in one line."""
     warning: bool = False
     """Whether it needs an operator's attention."""
     reason: str = ""
-    """The code of what it is about, as in /stats; "" where the kind says it all."""
+    """The reason code, as in /stats.  It is "" if the kind is specific enough."""
     about: Mapping[str, str | bool] = {}
     """Facts for the timeline and for incidents; openapi.yaml describes them."""
 
     def supersedes(self, earlier: HistoryEntry) -> bool:
-        """Whether `earlier` is news again if it recurs after this event, as a disconnection is
-        after a reconnection.  Failures and requests to stop a task do not undo each other."""
+        """Return whether `earlier` must be reported again if it recurs after this entry.
+
+        For example, a second disconnection is reported if there was a reconnection in between.
+        Warnings do not supersede each other, and neither do requests to stop a task.
+        """
         independent = self.kind is HistoryKind.END or (self.warning and earlier.warning)
         return self.kind is earlier.kind and not independent
 
 
 def label_of(state: str) -> str:
-    """The state of a verdict as people read it."""
+    """Return the display text for the state of a verdict."""
     return "DOWN" if state == "down" else state.replace("_", " ")
 
 
 def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
-    """/v1/status for a single line.  The phase and `why` alone would show an outage, a lost member
-    and planned work alike."""
+    """Summarise the body of /v1/status as a short label and a one-line explanation.
+
+    The fields `phase` and `why` alone would make an outage, a lost member and planned work look
+    alike.
+    """
     state = status.get("verdict", {}).get("state")
     if state == "down":
         return label_of(state), status["why"]
@@ -80,14 +89,16 @@ def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def step_in_words(operation: Mapping[str, Any]) -> str:
-    """`under_way` of /v1/status in one line: `rollout, step 2 of 3: update etcd-2`."""
+    """Format `under_way` of /v1/status as one line: `rollout, step 2 of 3: update etcd-2`."""
     steps = operation["steps"]
-    at = next((n for n, step in enumerate(steps, 1) if step["state"] == "now"), len(steps))
-    return f"{operation['what']}, step {at} of {len(steps)}: {steps[at - 1]['text']}"
+    current = next(
+        (number for number, step in enumerate(steps, 1) if step["state"] == "now"), len(steps)
+    )
+    return f"{operation['what']}, step {current} of {len(steps)}: {steps[current - 1]['text']}"
 
 
 def text_with_count(event: Mapping[str, Any]) -> str:
-    """The text of an event of /v1/events, and how often it occurred if it was repeated."""
+    """Return the text of an event of /v1/events, with its count if it was repeated."""
     if "count" not in event:
         return str(event["text"])
     return f"{event['text']} ({event['count']} times, last at {event['last_time']})"

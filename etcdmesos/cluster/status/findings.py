@@ -1,6 +1,7 @@
-"""What is wrong with the cluster: one named finding for each problem, with its reason.
+"""Lists what is wrong with the cluster: one named finding for each problem, with its reason.
 
-They are worked out anew every time; nothing here is stored, and nothing is decided by it.
+Findings are computed from the model on every call.  They are not stored, and no decision depends on
+them.
 """
 
 from __future__ import annotations
@@ -41,27 +42,31 @@ from etcdmesos.cluster.state.elections import RISES, WINDOW
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.status.certificates import certificate_warnings
-from etcdmesos.cluster.status.change_log import log_trouble
-from etcdmesos.cluster.status.closing import of_the_closure
-from etcdmesos.cluster.status.corruption import corruption
-from etcdmesos.cluster.status.defrag import remedy
-from etcdmesos.cluster.status.disks import slow_disks
-from etcdmesos.cluster.status.leftovers import lost_writes
-from etcdmesos.cluster.status.reseed import of_the_loss
-from etcdmesos.cluster.status.space import nearly_full, no_room_to_reseed
-from etcdmesos.cluster.status.starts import is_held_up, more_memory, not_started
-from etcdmesos.cluster.status.timelines import earlier_clusters
+from etcdmesos.cluster.status.change_log import log_lag_warning
+from etcdmesos.cluster.status.closing import closure_reason
+from etcdmesos.cluster.status.corruption import corruption_reasons
+from etcdmesos.cluster.status.defrag import nospace_remedy
+from etcdmesos.cluster.status.disks import slow_disk_warnings
+from etcdmesos.cluster.status.leftovers import lost_write_warnings
+from etcdmesos.cluster.status.reseed import quorum_loss_reasons
+from etcdmesos.cluster.status.space import quota_warnings, reseed_space_warnings
+from etcdmesos.cluster.status.starts import (
+    names_delay_cause,
+    not_started_reason,
+    raised_memory_warnings,
+)
+from etcdmesos.cluster.status.timelines import earlier_cluster_warnings
 from etcdmesos.etcd.errors import distrusts
 from etcdmesos.etcd.members import UNKNOWN
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
 BEHIND = 5000
-"""Entries.  etcd refuses requests when it is that far behind (maxGapBetweenApplyAndCommitIndex)."""
+"""etcd refuses requests when it lags by more raft entries (maxGapBetweenApplyAndCommitIndex)."""
 
 
 class FindingKind(enum.Enum):
-    """The names of findings, for tools; they never change."""
+    """The name of a finding.  Tools rely on the values, so they never change."""
 
     NO_QUORUM = "no_quorum"
     DEAD = "dead"
@@ -102,69 +107,98 @@ class FindingKind(enum.Enum):
 
 @frozen(kw_only=True)
 class Finding:
-    """One thing that is wrong."""
+    """One problem of the cluster or of a member."""
 
     kind: FindingKind
     member: str = ""
-    """The name of the member it is about; "" for the whole cluster."""
+    """The name of the affected member, or "" if the whole cluster is affected."""
     text: str
     reason: Reason = field(
         default=Factory(lambda self: Reason(Code.FINDING, said=self.text), takes_self=True)
     )
-    """More specific than the kind, and with the details."""
+    """The reason is more specific than the kind, and has the details."""
 
 
 def _finding(kind: FindingKind, reason: Reason, member: str = "") -> Finding:
     return Finding(kind=kind, member=member, text=str(reason), reason=reason)
 
 
-def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
-    """What is wrong at `now`; `state` is the cluster's health then."""
+def findings(model: Model, health: Assessment, now: float) -> list[Finding]:
+    """Return everything that is wrong with the cluster."""
     if model.record.uninstalling:
-        return []  # its members are to end
+        return []  # the members are being stopped on purpose
     return [
-        *(_finding(FindingKind.NO_QUORUM, reason) for reason in of_the_loss(model, now)[:1]),
-        *_of_those_that_do_not_serve(model, state, now),
-        *_of_those_out_of_sight(model, state),
-        *_of_the_learner(model, now),
-        *(_finding(FindingKind.CLOSED, r) for r in filter(None, [of_the_closure(model, now)])),
-        *_of_corruption(model),
-        *_of_alarms(model, state),
-        *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
-        *(_finding(FindingKind.RESEED_SPACE, r, name) for name, r in no_room_to_reseed(model, now)),
-        *_of_progress(model, state, now),
-        *(_finding(FindingKind.SLOW_DISK, reason, name) for name, reason in slow_disks(model, now)),
-        *(_finding(FindingKind.MEMORY, reason, name) for name, reason in more_memory(model)),
-        *_of_access(model),
-        *_of_the_list(model),
-        *_of_the_term(model, now),
-        *_of_backups(model, now),
-        *(_finding(FindingKind.EARLIER_CLUSTER, reason) for reason in earlier_clusters(model)),
-        *_of_the_principal(model),
-        *_of_the_role(model),
-        *_of_newcomers(model, now),
-        *_of_mixed_versions(model),
-        *_of_secrets(model, now),
-        *(_finding(FindingKind.LOST_WRITES, reason, name) for name, reason in lost_writes(model)),
+        *(
+            _finding(FindingKind.NO_QUORUM, reason)
+            for reason in quorum_loss_reasons(model, now)[:1]
+        ),
+        *_non_serving_voter_findings(model, health, now),
+        *_unreachable_agent_findings(model, health),
+        *_learner_findings(model, now),
+        *(
+            _finding(FindingKind.CLOSED, reason)
+            for reason in filter(None, [closure_reason(model, now)])
+        ),
+        *_corruption_findings(model),
+        *_alarm_findings(model, health),
+        *(
+            _finding(FindingKind.NEAR_QUOTA, reason, name)
+            for name, reason in quota_warnings(model, health, now)
+        ),
+        *(
+            _finding(FindingKind.RESEED_SPACE, reason, name)
+            for name, reason in reseed_space_warnings(model, now)
+        ),
+        *_raft_progress_findings(model, health, now),
+        *(
+            _finding(FindingKind.SLOW_DISK, reason, name)
+            for name, reason in slow_disk_warnings(model, now)
+        ),
+        *(
+            _finding(FindingKind.MEMORY, reason, name)
+            for name, reason in raised_memory_warnings(model)
+        ),
+        *_access_findings(model),
+        *_member_list_findings(model),
+        *_raft_term_findings(model, now),
+        *_backup_findings(model, now),
+        *(
+            _finding(FindingKind.EARLIER_CLUSTER, reason)
+            for reason in earlier_cluster_warnings(model)
+        ),
+        *_principal_findings(model),
+        *_role_findings(model),
+        *_launch_findings(model, now),
+        *_mixed_version_findings(model),
+        *_security_findings(model, now),
+        *(
+            _finding(FindingKind.LOST_WRITES, reason, name)
+            for name, reason in lost_write_warnings(model)
+        ),
         *(_finding(FindingKind.DATA_LOSS, reason) for reason in unacknowledged(model.record)),
     ]
 
 
-def _of_those_that_do_not_serve(model: Model, state: Assessment, now: float) -> Iterator[Finding]:
-    """Planned work is not a finding, as long as the cluster commits writes."""
-    handover = moving_leader(model, now) and progressing(model, now)
+def _non_serving_voter_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:
+    """Yield a finding for each voter that does not serve.
+
+    Planned work is not a finding, as long as the cluster commits writes.
+    """
+    leader_is_moving = moving_leader(model, now) and progressing(model, now)
     for member in voters(model.record):
-        if member.name in state.agreeing or (handover and is_up(model, member, now)):
+        if member.name in health.agreeing or (leader_is_moving and is_up(model, member, now)):
             continue
-        if not (state.serving and planned_absence(model, member, now)):
-            yield trouble_of(model, member, now)
+        if not (health.serving and planned_absence(model, member, now)):
+            yield diagnose_member(model, member, now)
 
 
-def _of_those_out_of_sight(model: Model, state: Assessment) -> Iterator[Finding]:
-    """Members that serve, but that Mesos has lost sight of: they stay, but no order reaches
-    them."""
+def _unreachable_agent_findings(model: Model, health: Assessment) -> Iterator[Finding]:
+    """Yield a finding for each member that serves although Mesos cannot reach its agent.
+
+    Such a member stays in the cluster, but commands do not reach its executor.
+    """
     for member in model.record.members:
-        if member.name not in state.agreeing:
+        if member.name not in health.agreeing:
             continue
         for status in statuses(model, member):
             if status.out_of_reach:
@@ -172,39 +206,46 @@ def _of_those_out_of_sight(model: Model, state: Assessment) -> Iterator[Finding]
                 yield _finding(FindingKind.OUT_OF_REACH, reason, member.name)
 
 
-def _of_the_learner(model: Model, now: float) -> Iterator[Finding]:
-    """A learner that ended, can't be reached or is held up; one that is catching up is no
-    finding."""
+def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield a finding if the learner is dead, is unreachable, or is kept from starting.
+
+    A learner that is only catching up is not a finding.
+    """
     for member in model.record.members:
         if member.role is not Role.LEARNER or not member.tasks:
             continue
-        found, view = trouble_of(model, member, now), model.view(member.name)
-        answers = view.latest is not None and view.failing_since is None
-        gone = any(s.dead or s.out_of_reach for s in statuses(model, member))
-        held_up = found.kind is FindingKind.STARTING and is_held_up(found.reason)
-        if gone or (held_up and not answers):
-            yield found
+        finding, view = diagnose_member(model, member, now), model.view(member.name)
+        responds = view.latest is not None and view.failing_since is None
+        dead_or_unreachable = any(
+            status.dead or status.out_of_reach for status in statuses(model, member)
+        )
+        start_delayed = finding.kind is FindingKind.STARTING and names_delay_cause(finding.reason)
+        if dead_or_unreachable or (start_delayed and not responds):
+            yield finding
 
 
-def trouble_of(model: Model, member: Member, now: float) -> Finding:
-    """Why `member` is not among those that serve."""
+def diagnose_member(model: Model, member: Member, now: float) -> Finding:
+    """Return the finding that explains why the member does not serve."""
     name, view = member.name, model.view(member.name)
-    heard = statuses(model, member)
-    status = next((one for one in reversed(heard) if not one.dead), heard[-1] if heard else None)
+    task_statuses = statuses(model, member)
+    status = next(
+        (task for task in reversed(task_statuses) if not task.dead),
+        task_statuses[-1] if task_statuses else None,
+    )
     silent = view.failing_since is not None
     if status is None:
-        asked_for = any(task.id in model.mesos.unaccounted for task in member.tasks)
-        if silent and (member.outside is not None or asked_for):
-            mute = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
-            return _finding(FindingKind.SILENT, mute, name)
+        awaits_reconciliation = any(task.id in model.mesos.unaccounted for task in member.tasks)
+        if silent and (member.outside is not None or awaits_reconciliation):
+            reason = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
+            return _finding(FindingKind.SILENT, reason, name)
         if member.outside is not None:
-            return _trouble_of_one_that_answers(model, member, view, now)
-        return _finding(FindingKind.STARTING, not_started(model, member, None, now), name)
+            return _diagnose_responding_member(model, member, view, now)
+        return _finding(FindingKind.STARTING, not_started_reason(model, member, None, now), name)
     if status.dead:
         return _finding(FindingKind.DEAD, of_an_end(name, status), name)
     if status.out_of_reach:
-        answer = view.failure if silent else ""
-        unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=answer)
+        probe_failure = view.failure if silent else ""
+        unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=probe_failure)
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
     if is_readdressed(model, member) and member != seed_of(model.record):
         return _finding(FindingKind.SILENT, address_changed(member), name)
@@ -212,19 +253,20 @@ def trouble_of(model: Model, member: Member, now: float) -> Finding:
         expired = Reason(Code.MEMBER_EXPIRED, member=name, until=iso(until))
         return _finding(FindingKind.CERTIFICATE, expired, name)
     if status.state in (TaskState.STAGING, TaskState.STARTING):
-        return _finding(FindingKind.STARTING, not_started(model, member, status, now), name)
+        return _finding(FindingKind.STARTING, not_started_reason(model, member, status, now), name)
     if silent:
-        said = "; ".join(filter(None, (view.failure, status.complaint)))
+        details = "; ".join(filter(None, (view.failure, status.complaint)))
         return _finding(
-            FindingKind.SILENT, Reason(Code.MEMBER_SILENT, member=name, said=said), name
+            FindingKind.SILENT, Reason(Code.MEMBER_SILENT, member=name, said=details), name
         )
-    return _trouble_of_one_that_answers(model, member, view, now)
+    return _diagnose_responding_member(model, member, view, now)
 
 
-def _trouble_of_one_that_answers(
+def _diagnose_responding_member(
     model: Model, member: Member, view: MemberView, now: float
 ) -> Finding:
-    name, latest, ours = member.name, view.latest, model.record.cluster_id
+    """Return why a member does not serve, although its probes have not failed."""
+    name, latest, own_cluster_id = member.name, view.latest, model.record.cluster_id
     if view.refusal:
         code = Code.MEMBER_DISTRUSTS if distrusts(view.refusal) else Code.MEMBER_REFUSES
         refuses = Reason(code, member=name, said=view.refusal)
@@ -233,12 +275,14 @@ def _trouble_of_one_that_answers(
         return _finding(FindingKind.STARTING, Reason(Code.MEMBER_NOT_PROBED, member=name), name)
     if not probed_recently(model, member, now):
         return _finding(FindingKind.SILENT, Reason(Code.MEMBER_NOT_PROBED, member=name), name)
-    if ours and latest.cluster_id != ours:
+    if own_cluster_id and latest.cluster_id != own_cluster_id:
         reseed = model.record.reseed
         if reseed is not None and reseed.seed == name:
             return _finding(FindingKind.STARTING, Reason(Code.SEED_STARTING, member=name), name)
-        other = Reason(Code.MEMBER_OF_OTHER_CLUSTER, member=name, cluster_id=latest.cluster_id)
-        return _finding(FindingKind.CLUSTER_ID_MISMATCH, other, name)
+        wrong_cluster = Reason(
+            Code.MEMBER_OF_OTHER_CLUSTER, member=name, cluster_id=latest.cluster_id
+        )
+        return _finding(FindingKind.CLUSTER_ID_MISMATCH, wrong_cluster, name)
     if latest.learner:
         return _finding(FindingKind.LEARNER, Reason(Code.MEMBER_IS_LEARNER, member=name), name)
     if not latest.leader:
@@ -249,82 +293,94 @@ def _trouble_of_one_that_answers(
     return _finding(FindingKind.DIVERGING_LEADERS, disagrees, name)
 
 
-_ALARMS = {
+_ALARM_FINDINGS = {
     NOSPACE: (FindingKind.NOSPACE, Code.ALARM_NOSPACE),
     CORRUPT: (FindingKind.CORRUPT, Code.ALARM_CORRUPT),
 }
 
 
-def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
-    by_id = {member.id: member.name for member in model.record.members if member.id}
-    named = {alarm.kind for alarm in state.alarms if alarm.member_id != UNKNOWN}
+def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
+    """Yield a finding for each NOSPACE or CORRUPT alarm, except the alarm that closes a cluster."""
+    name_by_id = {member.id: member.name for member in model.record.members if member.id}
+    attributed_kinds = {alarm.kind for alarm in health.alarms if alarm.member_id != UNKNOWN}
     if model.record.closure is not None:
-        named.add(CORRUPT)
-    for alarm in state.alarms:
+        attributed_kinds.add(CORRUPT)
+    for alarm in health.alarms:
         if is_closing(alarm):
             continue
-        unknown = alarm.member_id == UNKNOWN
-        # A member that does not know our token yet tells no more than that there is one.
-        if alarm.kind in _ALARMS and not (unknown and alarm.kind in named):
-            kind, code = _ALARMS[alarm.kind]
-            name = by_id.get(alarm.member_id, "")
-            full = code is Code.ALARM_NOSPACE
-            unnamed = "a member" if full else ""
-            member_name = name or (unnamed if unknown else f"former member {alarm.member_id}")
-            step = remedy(model) if full else next_step(model)
-            yield _finding(kind, Reason(code, member=member_name, remedy=(step,)), name)
+        member_unknown = alarm.member_id == UNKNOWN
+        # A member that does not know our token yet reveals that there is an alarm, but not whose.
+        # Skip such an alarm if one of the same kind is already accounted for.
+        if alarm.kind in _ALARM_FINDINGS and not (
+            member_unknown and alarm.kind in attributed_kinds
+        ):
+            kind, code = _ALARM_FINDINGS[alarm.kind]
+            name = name_by_id.get(alarm.member_id, "")
+            is_nospace = code is Code.ALARM_NOSPACE
+            placeholder = "a member" if is_nospace else ""
+            member_name = name or (
+                placeholder if member_unknown else f"former member {alarm.member_id}"
+            )
+            next_action = nospace_remedy(model) if is_nospace else next_step(model)
+            yield _finding(kind, Reason(code, member=member_name, remedy=(next_action,)), name)
 
 
-def _of_corruption(model: Model) -> Iterator[Finding]:
-    for name, reason in corruption(model):
+def _corruption_findings(model: Model) -> Iterator[Finding]:
+    """Yield findings for members whose data differs, and for comparisons that keep failing."""
+    for name, reason in corruption_reasons(model):
         yield _finding(FindingKind.CORRUPT, reason, name)
-    if said := not_compared(model):
-        yield _finding(FindingKind.NOT_COMPARED, Reason(Code.NOT_COMPARED, said=said))
+    if failure := not_compared(model):
+        yield _finding(FindingKind.NOT_COMPARED, Reason(Code.NOT_COMPARED, said=failure))
 
 
-def _of_progress(model: Model, state: Assessment, now: float) -> Iterator[Finding]:
-    if state.agreeing and not progressing(model, now):
-        if not health_unknown(model, state, now):
-            said = model.progress.failure or "not tried yet"
-            yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=said))
+def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:
+    """Yield a finding if the cluster commits nothing, or else one for each member that lags."""
+    if health.agreeing and not progressing(model, now):
+        if not health_unknown(model, health, now):
+            failure = model.progress.failure or "not tried yet"
+            yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=failure))
         return
-    limit = max(model.settings.stuck_after, FRESH_INTERVALS * model.settings.probe_interval)
-    views = {name: model.view(name) for name in state.agreeing}
-    committed = max((v.latest.commit_index for v in views.values() if v.latest), default=0)
+    stuck_timeout = max(model.settings.stuck_after, FRESH_INTERVALS * model.settings.probe_interval)
+    views = {name: model.view(name) for name in health.agreeing}
+    committed = max((view.latest.commit_index for view in views.values() if view.latest), default=0)
     for name, view in views.items():
         if view.latest is not None and view.latest.defragmenting:
             continue
         applied = view.latest.applied_index if view.latest else 0
-        entries: dict[str, int] = {"applied": applied, "committed": committed}
+        indexes: dict[str, int] = {"applied": applied, "committed": committed}
         if committed - applied > BEHIND:
-            reason = Reason(Code.MEMBER_BEHIND, member=name, **entries)
-        elif applied < committed and now - view.moved_at > limit:
-            reason = Reason(Code.MEMBER_STUCK, member=name, seconds=limit, **entries)
+            reason = Reason(Code.MEMBER_BEHIND, member=name, **indexes)
+        elif applied < committed and now - view.moved_at > stuck_timeout:
+            reason = Reason(Code.MEMBER_STUCK, member=name, seconds=stuck_timeout, **indexes)
         else:
             continue
         yield _finding(FindingKind.STUCK_APPLIED_INDEX, reason, name)
 
 
-def _of_access(model: Model) -> Iterator[Finding]:
+def _access_findings(model: Model) -> Iterator[Finding]:
+    """Yield a finding if etcd denies the scheduler access to the member list."""
     listing = model.membership.listing
     if listing is not None and listing.refusal:
         yield _finding(FindingKind.NO_ACCESS, Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal))
 
 
-def _of_the_list(model: Model) -> Iterator[Finding]:
-    listing, ours = model.membership.listing, model.record.cluster_id
-    if listing is not None and ours and listing.cluster_id != ours:
+def _member_list_findings(model: Model) -> Iterator[Finding]:
+    """Yield a finding if the member list came from another cluster."""
+    listing, own_cluster_id = model.membership.listing, model.record.cluster_id
+    if listing is not None and own_cluster_id and listing.cluster_id != own_cluster_id:
         reason = Reason(Code.LIST_OF_OTHER_CLUSTER, cluster_id=listing.cluster_id)
         yield _finding(FindingKind.CLUSTER_ID_MISMATCH, reason)
 
 
-def _of_the_term(model: Model, now: float) -> Iterator[Finding]:
+def _raft_term_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield a finding if etcd has held too many elections recently."""
     if model.terms.flapping(now):
         reason = Reason(Code.TERM_FLAPPING, rises=RISES, seconds=WINDOW, term=model.terms.highest)
         yield _finding(FindingKind.TERM_FLAPPING, reason)
 
 
-def _of_backups(model: Model, now: float) -> Iterator[Finding]:
+def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield findings for weakened protections, backups, restore drills and the change log."""
     if (reason := weakened(model)) is not None:
         yield _finding(FindingKind.PROTECTION, reason)
     if (reason := check_trouble(model)) is not None:
@@ -333,33 +389,37 @@ def _of_backups(model: Model, now: float) -> Iterator[Finding]:
         yield _finding(FindingKind.BACKUP, reason)
     if (reason := drill_trouble(model)) is not None:
         yield _finding(FindingKind.DRILL, reason)
-    if (reason := log_trouble(model, now)) is not None:
+    if (reason := log_lag_warning(model, now)) is not None:
         yield _finding(FindingKind.CHANGE_LOG, reason)
 
 
-def _of_the_principal(model: Model) -> Iterator[Finding]:
+def _principal_findings(model: Model) -> Iterator[Finding]:
+    """Yield a finding if the Mesos master has refused the scheduler's principal."""
     if model.mesos.principal_refused:
         yield _finding(FindingKind.PRINCIPAL, Reason(Code.PRINCIPAL_REFUSED))
 
 
-def _of_the_role(model: Model) -> Iterator[Finding]:
+def _role_findings(model: Model) -> Iterator[Finding]:
+    """Yield a finding if Mesos offers the members' volumes only to another role."""
     if (reason := volume_role_blocker(model, model.record.members)) is not None:
         yield _finding(FindingKind.ROLE, reason)
 
 
-def _of_newcomers(model: Model, now: float) -> Iterator[Finding]:
+def _launch_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield findings for an etcd version or a quota that keeps members from being launched."""
     if (reason := missing_etcd_blocker(model, now) or version_blocker(model)) is not None:
         yield _finding(FindingKind.ETCD_VERSION, reason)
     if (reason := quota_blocker(model)) is not None:
         yield _finding(FindingKind.QUOTA, reason)
 
 
-def _of_mixed_versions(model: Model) -> Iterator[Finding]:
+def _mixed_version_findings(model: Model) -> Iterator[Finding]:
     if (reason := mixed_versions_warning(model, running_versions(model))) is not None:
         yield _finding(FindingKind.MIXED_VERSIONS, reason)
 
 
-def _of_secrets(model: Model, now: float) -> Iterator[Finding]:
+def _security_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield findings for a record that other ZooKeeper users can access, and for certificates."""
     if model.exposure:
         reason = Reason(Code.RECORD_EXPOSED, said=model.exposure)
         yield _finding(FindingKind.RECORD_EXPOSED, reason)

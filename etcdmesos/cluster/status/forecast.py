@@ -29,15 +29,16 @@ from etcdmesos.cluster.safety.acts import BeginReseed, Wait
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import TimerFired
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.status.certificates import expiry_recovery
+from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.findings import findings
-from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, updating_now
+from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, restarting_members
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
-_REPAIRING = ("healthy", "degraded", "reconfiguring")
-_IN_THE_VERDICT = (
+_REPAIR_PHASES = ("healthy", "degraded", "reconfiguring")
+"""In these phases the scheduler replaces failed members and watches the quorum."""
+_COVERED_BY_VERDICT = (
     Code.ALL_MEMBERS_HEALTHY,
     Code.ALL_MEMBERS_GONE,
     Code.CLIENTS_LOCKED_OUT,
@@ -47,22 +48,24 @@ _IN_THE_VERDICT = (
     Code.PHASE_OVER,
     Code.WAITING_FOR_STABLE_LEADER,
 )
-_IN_THE_FORECAST = (
+"""The first line of `status` already states these reasons."""
+_COVERED_BY_FORECAST = (
     Code.ADDING_MEMBER_SOON,
     Code.MEMBER_TO_RESTART,
     Code.MESOS_TO_REPORT,
     Code.RESEED_TIMEOUT,
     Code.ROLLING,
 )
-_STEPS = (
+"""The forecast's own text already states these reasons."""
+_MEMBERSHIP_STEP_CODES = (
     Code.ADDING_LEARNER,
     Code.PROMOTING_LEARNER,
     Code.REMOVING_MEMBER,
     Code.WAITING_FOR_LEARNER,
 )
-"""These repeat the step in progress, unless they quote an error."""
-_MOST_WAITS = 20
-"""In a row before a reseed: a few timeouts, and one for each member."""
+"""These reasons only repeat the step in progress, unless they quote an error."""
+_MAX_RESEED_WAITS = 20
+"""The most waits that can precede a reseed: a few timeouts, and one wait for each member."""
 
 
 @frozen
@@ -74,93 +77,118 @@ class Forecast:
 
 
 def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
-    """The `next` of /v1/status; None if the scheduler has nothing to do."""
-    found = forecast(model, now)
-    if found is None:
+    """Return the field `next` of /v1/status, or None if the scheduler has nothing to do."""
+    prediction = forecast(model, now)
+    if prediction is None:
         return None
-    waits = (one for one in _waits(model, now) if one.code not in _IN_THE_FORECAST)
+    waits = (
+        reason for reason in _wait_reasons(model, now) if reason.code not in _COVERED_BY_FORECAST
+    )
     details = (
-        sentence([reason]) for reason in waits if reason.code not in _STEPS or reason.about["said"]
+        sentence([reason])
+        for reason in waits
+        if reason.code not in _MEMBERSHIP_STEP_CODES or reason.about["said"]
     )
     return {
-        "text": found.text,
-        "at": "" if found.at is None else iso(model.unix_time(found.at)),
-        "details": [text for text in details if text not in found.text],
+        "text": prediction.text,
+        "at": "" if prediction.at is None else iso(model.unix_time(prediction.at)),
+        "details": [text for text in details if text not in prediction.text],
     }
 
 
 def forecast(model: Model, now: float) -> Forecast | None:
-    """What happens next if nothing else changes."""
-    found = availability(model, now)
-    if model.phase in _REPAIRING and (recovery := expiry_recovery(model, now)):
+    """Return what the scheduler will do next if nothing changes, or None if it is idle."""
+    current = availability(model, now)
+    if model.phase in _REPAIR_PHASES and (recovery := expiry_recovery_reason(model, now)):
         return Forecast(sentence([recovery]))
-    if model.phase in _REPAIRING and found.state is State.DOWN:
-        return _of_alarms(model, now) if found.commits else _of_the_reseed(model, now)
-    if model.phase in _REPAIRING and (replacement := _of_failed_members(model, now)):
+    if model.phase in _REPAIR_PHASES and current.state is State.DOWN:
+        return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
+    if model.phase in _REPAIR_PHASES and (replacement := _replacement_forecast(model, now)):
         return replacement
     if (progress := progress_of(model, now)) is not None and progress.at < len(progress.steps):
-        return _of_the_operation(model, progress, now)
-    first = reasons(model, now)[:1] if model.phase == "closed" else _waits(model, now)[:1]
-    if first:
-        return Forecast(sentence(first))
+        return _operation_forecast(model, progress, now)
+    first_reason = (
+        reasons(model, now)[:1] if model.phase == "closed" else _wait_reasons(model, now)[:1]
+    )
+    if first_reason:
+        return Forecast(sentence(first_reason))
     if missing := ", ".join(member.name for member in failed(model, now)):
         return Forecast(f"waiting for {missing} to serve")
     return None
 
 
-def _waits(model: Model, now: float) -> list[Reason]:
-    """The reasons that neither the verdict nor a finding states."""
-    found = [finding.reason for finding in findings(model, assess(model, now), now)]
-    stated = (
-        _IN_THE_VERDICT if model.availability.commits else (*_IN_THE_VERDICT, Code.ETCD_REFUSED)
+def _wait_reasons(model: Model, now: float) -> list[Reason]:
+    """Return the reasons that neither the verdict nor a finding states."""
+    finding_reasons = [finding.reason for finding in findings(model, assess(model, now), now)]
+    verdict_codes = (
+        _COVERED_BY_VERDICT
+        if model.availability.commits
+        else (*_COVERED_BY_VERDICT, Code.ETCD_REFUSED)
     )
-    return [one for one in reasons(model, now) if one.code not in stated and one not in found]
+    return [
+        reason
+        for reason in reasons(model, now)
+        if reason.code not in verdict_codes and reason not in finding_reasons
+    ]
 
 
-def _of_alarms(model: Model, now: float) -> Forecast | None:
+def _alarm_forecast(model: Model, now: float) -> Forecast | None:
+    """Return the remedy for the first NOSPACE or CORRUPT alarm, or None without one."""
     for reason in reasons(model, now):
         if reason.code in (Code.ALARM_NOSPACE, Code.ALARM_CORRUPT):
             return Forecast(sentence(reason.about["remedy"]))
     return None
 
 
-def _of_failed_members(model: Model, now: float) -> Forecast | None:
-    due = [(at, m.name) for m in failed(model, now) if (at := replaced_at(model, m, now))]
-    if not due or not assess(model, now).serving:
+def _replacement_forecast(model: Model, now: float) -> Forecast | None:
+    """Return which failed member will be replaced first and when, or None."""
+    deadlines = [(at, m.name) for m in failed(model, now) if (at := replaced_at(model, m, now))]
+    if not deadlines or not assess(model, now).serving:
         return None
-    at, name = min(due)
+    at, name = min(deadlines)
     return Forecast(f"replace {name}, unless it returns first", at)
 
 
-def _of_the_operation(model: Model, progress: Progress, now: float) -> Forecast:
-    rolling, rollout = progress.what == ROLLOUT, model.record.rollout
-    if rolling and not updating_now(model, now) and (at := next_step_at(model, now)) > now:
+def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecast:
+    """Describe the operation's current step, followed by its blocker or by the next step."""
+    is_rollout, rollout = progress.what == ROLLOUT, model.record.rollout
+    if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
         return Forecast(str(progress), at)
-    wait = (
-        (missing_backup(model, now) or blocked(model, now)) if model.phase in _REPAIRING else None
+    blocker = (
+        (missing_backup(model, now) or blocked(model, now))
+        if model.phase in _REPAIR_PHASES
+        else None
     )
-    if wait is not None and wait.code not in _IN_THE_FORECAST and not _restarts(model, now):
-        return Forecast(f"{progress}; {sentence([wait])}")
-    when = "then"
-    if rolling and rollout is not None:
-        settle = f"{model.settings.rollout_settle:g}s after it is back,"
-        when = "once resumed," if rollout.paused else settle
-    following = progress.steps[progress.at + 1 :]
-    return Forecast(f"{progress}; {when} {following[0]}" if following else str(progress))
+    if (
+        blocker is not None
+        and blocker.code not in _COVERED_BY_FORECAST
+        and not _planned_restart_in_progress(model, now)
+    ):
+        return Forecast(f"{progress}; {sentence([blocker])}")
+    connective = "then"
+    if is_rollout and rollout is not None:
+        after_settling = f"{model.settings.rollout_settle:g}s after it is back,"
+        connective = "once resumed," if rollout.paused else after_settling
+    later_steps = progress.steps[progress.at + 1 :]
+    return Forecast(f"{progress}; {connective} {later_steps[0]}" if later_steps else str(progress))
 
 
-def _restarts(model: Model, now: float) -> bool:
-    """Whether the step in progress is the restart that the scheduler is waiting for."""
-    return any(planned_absence(model, member, now) for member in updating_now(model, now))
+def _planned_restart_in_progress(model: Model, now: float) -> bool:
+    """Return whether the scheduler is only waiting for a member that it has restarted."""
+    return any(planned_absence(model, member, now) for member in restarting_members(model, now))
 
 
-def _of_the_reseed(model: Model, now: float) -> Forecast:
-    """Ask the gate again at the end of each wait, until it permits the reseed or needs more than
-    time."""
-    if all_ended(model) and (wait := gate.blocker(model, BeginReseed(), now)):
-        return Forecast(sentence([wait]))  # for members to restart with their data
-    model, at = _once_mesos_reports(model, now)
-    for _ in range(_MOST_WAITS):
+def _reseed_forecast(model: Model, now: float) -> Forecast:
+    """Predict when a cluster without quorum will be reseeded, or what blocks the reseed.
+
+    This asks the gate again at the end of each wait, until the gate permits the reseed or names a
+    blocker that time alone does not remove.
+    """
+    if all_ended(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
+        # The scheduler waits for the members to restart with their data.
+        return Forecast(sentence([blocker]))
+    model, at = _assume_silent_members_lost(model, now)
+    for _ in range(_MAX_RESEED_WAITS):
         verdict = gate.permit(model, BeginReseed(), at)
         if not isinstance(verdict, Wait):
             break
@@ -170,16 +198,28 @@ def _of_the_reseed(model: Model, now: float) -> Forecast:
     return Forecast("reseed from the best survivor, unless a quorum returns first", at)
 
 
-def _once_mesos_reports(model: Model, now: float) -> tuple[Model, float]:
-    """The model and the time when Mesos will have reported the machines that are lost."""
+def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]:
+    """Return the future model in which Mesos has reported the silent voters, and its time.
+
+    A voter that is silent without any reported failure has probably lost its machine.  Mesos will
+    mark its task as unreachable after a timeout.
+    """
     silent = [member for member in voters(model.record) if unreported(model, member, now)]
     if not silent:
         return model, now
-    at = now + max(0.0, MESOS_NOTICES_WITHIN - min(silent_for(model, m, now) for m in silent))
-    lost = (evolve(s, state=TaskState.UNREACHABLE) for m in silent for s in statuses(model, m))
-    later = evolve(
-        model,
-        tasks={**model.tasks, **{status.task_id: status for status in lost}},
-        lost_at={**model.lost_at, **{member.name: at for member in silent}},
+    reported_at = now + max(
+        0.0, MESOS_NOTICES_WITHIN - min(silent_for(model, member, now) for member in silent)
     )
-    return watch(Context(model=later, event=TimerFired(), now=at)).model, at
+    unreachable = (
+        evolve(status, state=TaskState.UNREACHABLE)
+        for member in silent
+        for status in statuses(model, member)
+    )
+    future_model = evolve(
+        model,
+        tasks={**model.tasks, **{status.task_id: status for status in unreachable}},
+        lost_at={**model.lost_at, **{member.name: reported_at for member in silent}},
+    )
+    return watch(
+        Context(model=future_model, event=TimerFired(), now=reported_at)
+    ).model, reported_at

@@ -1,8 +1,8 @@
-"""The history: what happened in a step, in the few lines that people read first.
+"""Builds the history: the few lines about each step that operators read first.
 
-The log, GET /v1/events and `etcd-mesos-ctl events` have them.  They come from comparing the model
-before and after the step; nothing is decided here, and nothing parses the texts.  Probes and timers
-are not mentioned unless they change something that is.
+The log, GET /v1/events and `etcd-mesos-ctl events` show them.  They come from comparing the model
+before and after the step.  Nothing is decided here, and no code parses the texts.  Probes and
+timers appear only through the changes that they cause.
 """
 
 from __future__ import annotations
@@ -38,34 +38,35 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step, number_of
 from etcdmesos.cluster.status.backups import backup_news
-from etcdmesos.cluster.status.closing import closure_news
-from etcdmesos.cluster.status.corruption import corruption_news
-from etcdmesos.cluster.status.defrag import defrag_news
-from etcdmesos.cluster.status.disks import slow_leader_news
+from etcdmesos.cluster.status.closing import closure_history
+from etcdmesos.cluster.status.corruption import corruption_history
+from etcdmesos.cluster.status.defrag import defrag_changes
+from etcdmesos.cluster.status.disks import slow_leader_history
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from etcdmesos.cluster.status.ignored_flags import flag_news
-from etcdmesos.cluster.status.leftovers import leftover_news
+from etcdmesos.cluster.status.ignored_flags import ignored_flag_history
+from etcdmesos.cluster.status.leftovers import leftover_history
 from etcdmesos.cluster.status.progress import planned_work
-from etcdmesos.cluster.status.reseed import reseed_news
-from etcdmesos.cluster.status.restore import restore_news
+from etcdmesos.cluster.status.reseed import reseed_history
+from etcdmesos.cluster.status.restore import restore_history
 from etcdmesos.cluster.status.schedulers import scheduler_news
-from etcdmesos.cluster.status.timelines import timeline_news
+from etcdmesos.cluster.status.timelines import timeline_history
 from etcdmesos.cluster.status.verdict import verdict_news
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.volumes import gone_with_agents
 from etcdmesos.mesos.tasks import ALIVE, HEARSAY
 from etcdmesos.statemachine.step import Event, RecordLoaded
-from etcdmesos.statemachine.step import Step as Taken
+from etcdmesos.statemachine.step import Step as StepResult
 
-_LEADERSHIP = (LeadershipGained, LeadershipSuspended, LeadershipLost, LeaderSeen)
-_MASTER = (Subscribed, Disconnected, FrameworkRefused)
-_RECORD = (RecordUnavailable, RecordPutAside, SaveFailed)
-_CHANGES = {
+_LEADERSHIP_EVENTS = (LeadershipGained, LeadershipSuspended, LeadershipLost, LeaderSeen)
+_MASTER_EVENTS = (Subscribed, Disconnected, FrameworkRefused)
+_RECORD_EVENTS = (RecordUnavailable, RecordPutAside, SaveFailed)
+_CHANGE_TEXTS = {
     ChangeKind.ADD: ("adding {} as a learner", "added {} as a learner"),
     ChangeKind.PROMOTE: ("promoting {} to voter", "promoted {} to voter"),
     ChangeKind.REMOVE: ("removing {} from the cluster", "removed {} from the cluster"),
 }
-_STEPS = {
+"""The texts for a membership change that is in progress, and for one that is done."""
+_MEMBER_STEP_TEXTS = {
     Step.ADDING: "being added",
     Step.LAUNCHING: "being launched",
     Step.JOINING: "joining",
@@ -75,200 +76,229 @@ _STEPS = {
 
 
 def history_of(
-    event: Event, before: Model, step: Taken[Model, Record], now: float
+    event: Event, before: Model, step: StepResult[Model, Record], now: float
 ) -> list[HistoryEntry]:
-    """What `event` changed, `before` being the model that it met at `now`."""
-    # What a loaded record contains is not news: the scheduler that saved it has reported it.
-    loaded = event.record if isinstance(event, RecordLoaded) else None
-    taken = step.model.record is not before.record
-    known = evolve(before, record=loaded) if loaded is not None and taken else before
+    """Return the history entries for the step in which `event` was applied to `before`."""
+    # Do not report the contents of a loaded record: the scheduler that saved it has done so.
+    loaded_record = event.record if isinstance(event, RecordLoaded) else None
+    record_changed = step.model.record is not before.record
+    baseline = (
+        evolve(before, record=loaded_record)
+        if loaded_record is not None and record_changed
+        else before
+    )
     return [
-        *_heard(event, before, now),
-        *_refused(event, before),
-        *_recorded(known.record, step.model.record),
-        *corruption_news(known, step.model),
-        *leftover_news(known.record, step.model),
-        *_of_volumes(known, step.model),
-        *_asked(step),
-        *_backed_up(before, step.model),
-        *timeline_news(before, step.model),
-        *flag_news(event, before, step.model),
+        *_event_history(event, before, now),
+        *_certificate_refusal_history(event, before),
+        *_record_history(baseline.record, step.model.record),
+        *corruption_history(baseline, step.model),
+        *leftover_history(baseline.record, step.model),
+        *_lost_volume_history(baseline, step.model),
+        *_command_history(step),
+        *_backup_history(before, step.model),
+        *timeline_history(before, step.model),
+        *ignored_flag_history(event, before, step.model),
         *scheduler_news(before, step.model),
-        *restore_news(known, step.model),
-        *closure_news(before, step.model, now),
-        *_of_newcomers(before, step.model),
-        *_defragmented(before, step.model),
-        *slow_leader_news(before, step.model),
-        *_led(before, step.model),
-        *_phase(before, step.model, now),
+        *restore_history(baseline, step.model),
+        *closure_history(before, step.model, now),
+        *_launch_blocker_history(before, step.model),
+        *_defrag_history(before, step.model),
+        *slow_leader_history(before, step.model),
+        *_etcd_leader_history(before, step.model),
+        *_phase_history(before, step.model, now),
         *verdict_news(before, step.model, now),
     ]
 
 
-def _refused(event: Event, before: Model) -> Iterator[HistoryEntry]:
-    """That an executor asked for a certificate that is not its own."""
+def _certificate_refusal_history(event: Event, before: Model) -> Iterator[HistoryEntry]:
+    """Yield a warning if an executor requested a certificate that is not its own."""
     if blocker := certificate_request_blocker(event, before):
         yield HistoryEntry(kind=HistoryKind.FAILURE, text=str(blocker), warning=True)
 
 
-def _of_volumes(before: Model, after: Model) -> Iterator[HistoryEntry]:
+def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a warning for volumes that were dropped because their agents were marked as gone."""
     for reason in gone_with_agents(before.record, after):
         text, code = str(reason), str(reason.code)
         yield HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, warning=True, reason=code)
 
 
-def _backed_up(before: Model, after: Model) -> Iterator[HistoryEntry]:
+def _backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     for text, warning in backup_news(before, after):
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=text, warning=warning)
 
 
-def _defragmented(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    for reason, warning in defrag_news(before, after):
+def _defrag_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    for reason, warning in defrag_changes(before, after):
         text, code = sentence([reason]), str(reason.code)
         yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
 
 
-def _of_newcomers(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """That no member can be launched: said once, and by standbys, too."""
+def _launch_blocker_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield a warning when a new blocker keeps members from being launched.
+
+    Each blocker is reported once.  Standby schedulers report it too.
+    """
     reason = launch_blocker(after)
     if reason is None or reason.code is Code.ETCD_LOG_UNKNOWN:
-        return  # executors have just been asked
+        return  # ETCD_LOG_UNKNOWN is temporary: the executors have just been asked
     if reason != launch_blocker(before):
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.LAUNCH, text=str(reason), warning=True, reason=code)
 
 
-def _phase(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
+def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
+    """Yield an entry if the cluster has entered another phase."""
     if after.phase == before.phase:
         return
-    why, found = reasons(after, now), after.availability
-    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or sentence(why)}"
+    phase_reasons, availability = reasons(after, now), after.availability
+    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or sentence(phase_reasons)}"
     about: dict[str, str | bool] = {"phase": after.phase}
-    if found.commits or found.state is not State.UNKNOWN:
-        about["serving"] = found.commits
-    yield HistoryEntry(kind=HistoryKind.PHASE, text=text, reason=str(why[0].code), about=about)
+    if availability.commits or availability.state is not State.UNKNOWN:
+        about["serving"] = availability.commits
+    yield HistoryEntry(
+        kind=HistoryKind.PHASE, text=text, reason=str(phase_reasons[0].code), about=about
+    )
 
 
-def _led(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """That etcd has a new leader, or none."""
-    (former, was), (term, leader) = _leader(before), _leader(after)
+def _etcd_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield an entry if etcd has elected a new leader or has lost its leader."""
+    (old_term, old_leader), (term, leader) = _term_and_leader(before), _term_and_leader(after)
     # Terms start again after a reseed or a restore.
     if before.record.cluster_id != after.record.cluster_id:
-        former = 0
-    if was and not leader:
-        text = f"{was} is no longer the leader"
-    elif leader and (term > former or not was):
-        text = f"{leader} is the leader in term {term}" + (f" (was {was})" if was else "")
+        old_term = 0
+    if old_leader and not leader:
+        text = f"{old_leader} is no longer the leader"
+    elif leader and (term > old_term or not old_leader):
+        text = f"{leader} is the leader in term {term}" + (
+            f" (was {old_leader})" if old_leader else ""
+        )
     else:
         return
     yield HistoryEntry(kind=HistoryKind.LEADER, text=text, about={"member": leader})
 
 
-def _leader(model: Model) -> tuple[int, str]:
-    """The highest term in which a member named a leader, and that leader's name; "" if it is dead
-    or has no quorum.  A member that is behind may still name the previous leader."""
-    answers = [view.latest for view in model.views.values() if view.latest is not None]
-    ours = [one for one in answers if one.cluster_id == model.record.cluster_id and one.leader]
-    term, leader = max(((one.term, one.leader) for one in ours), default=(0, ""))
-    stopped = model.availability.state is State.DOWN and not model.availability.commits
-    if stopped or seed_of(model.record) is not None:
+def _term_and_leader(model: Model) -> tuple[int, str]:
+    """Return the highest term in which a member named a leader, and that leader's name.
+
+    The highest term counts, because a member that lags may still name the previous leader.  The
+    name is "" if the leader is dead or has no quorum, or while a seed starts a new cluster.
+    """
+    reports = [view.latest for view in model.views.values() if view.latest is not None]
+    own_reports = [
+        report
+        for report in reports
+        if report.cluster_id == model.record.cluster_id and report.leader
+    ]
+    term, leader = max(((report.term, report.leader) for report in own_reports), default=(0, ""))
+    cluster_down = model.availability.state is State.DOWN and not model.availability.commits
+    if cluster_down or seed_of(model.record) is not None:
         return term, ""
-    names = {m.id: m.name for m in model.record.members if m.id and not model.ended(m)}
-    return term, names.get(leader, "")
+    live_name_by_id = {m.id: m.name for m in model.record.members if m.id and not model.ended(m)}
+    return term, live_name_by_id.get(leader, "")
 
 
-def _heard(event: Event, before: Model, now: float) -> Iterator[HistoryEntry]:
+def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryEntry]:
+    """Yield the entries that describe the event itself, such as a task update or a failure."""
     if isinstance(event, TaskUpdated):
-        yield from _task(event, before, now)
+        yield from _task_update_history(event, before, now)
     elif isinstance(event, LastWordsRead):
-        said = f"its stderr ends with: {event.text}" if event.text else "its stderr is empty"
-        text = f"{event.status.task_id} exited without a reason; {said}"
+        stderr_note = f"its stderr ends with: {event.text}" if event.text else "its stderr is empty"
+        text = f"{event.status.task_id} exited without a reason; {stderr_note}"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
-    elif isinstance(event, _LEADERSHIP):
+    elif isinstance(event, _LEADERSHIP_EVENTS):
         gained = isinstance(event, LeadershipGained)
-        yield HistoryEntry(kind=HistoryKind.LEADERSHIP, text=_said(event), warning=not gained)
-    elif isinstance(event, _MASTER):
+        yield HistoryEntry(
+            kind=HistoryKind.LEADERSHIP, text=_describe_event(event), warning=not gained
+        )
+    elif isinstance(event, _MASTER_EVENTS):
         warning = not isinstance(event, Subscribed)
-        yield HistoryEntry(kind=HistoryKind.MASTER, text=_said(event), warning=warning)
-    elif isinstance(event, _RECORD):
-        yield HistoryEntry(kind=HistoryKind.RECORD, text=_said(event), warning=True)
+        yield HistoryEntry(kind=HistoryKind.MASTER, text=_describe_event(event), warning=warning)
+    elif isinstance(event, _RECORD_EVENTS):
+        yield HistoryEntry(kind=HistoryKind.RECORD, text=_describe_event(event), warning=True)
     elif isinstance(event, CommandFailed | CommandUnknown):
         command = event.command
         if not isinstance(command, ProbeMember | ProbeProgress):
-            how = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
-            text = f"{type(command).__name__} {how}: {_line(event.reason)}"
+            outcome = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
+            text = f"{type(command).__name__} {outcome}: {_single_line(event.reason)}"
             yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)
 
 
-def _task(event: TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
+def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
+    """Yield an entry if a task's state or health has changed.  Unplanned failures are warnings."""
     status = event.status
-    known = before.tasks.get(status.task_id)
+    previous = before.tasks.get(status.task_id)
     # Reconciliation repeats known states every few minutes.
-    if known is not None and (known.state, known.healthy) == (status.state, status.healthy):
+    if previous is not None and (previous.state, previous.healthy) == (
+        status.state,
+        status.healthy,
+    ):
         return
-    ours = before.record.owner(status.task_id) is not None or status.task_id in before.kills
-    # Tasks of former members are asked for again and again, as long as their volumes are left.
-    if not (ours or status.uuid or status.state in ALIVE):
+    is_own_task = before.record.owner(status.task_id) is not None or status.task_id in before.kills
+    # The tasks of former members are reconciled repeatedly for as long as their volumes exist.
+    # Skip those replies, which have no UUID, unless the task is alive.
+    if not (is_own_task or status.uuid or status.state in ALIVE):
         return
     health = "" if status.healthy is None else ", healthy" if status.healthy else ", unhealthy"
-    said = f": {_line(status.message)}" if status.message else ""
-    text = f"{status.task_id} is {status.state.value}{health}{said}"
-    ails = status.over or status.out_of_reach or status.healthy is False
+    message = f": {_single_line(status.message)}" if status.message else ""
+    text = f"{status.task_id} is {status.state.value}{health}{message}"
+    is_failing = status.over or status.out_of_reach or status.healthy is False
     owner = before.record.owner(status.task_id)
     starting = owner is not None and status.state in ALIVE and returning(before, owner, now)
-    warning = ails and not starting and _unplanned(status.task_id, before.record)
+    warning = is_failing and not starting and _is_expected_to_run(status.task_id, before.record)
     yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning)
 
 
-def _unplanned(task_id: str, record: Record) -> bool:
-    """Whether it is a failure if that task stops or is unhealthy."""
+def _is_expected_to_run(task_id: str, record: Record) -> bool:
+    """Return whether the task should be running, so that its exit or bad health is a failure."""
     owner = record.owner(task_id)
     if owner is None or record.uninstalling:
         return False
     return not owner.renewal and owner.name != departing(record)
 
 
-def _said(event: Event) -> str:
-    """The event's name in words, and its details."""
-    told = [
+def _describe_event(event: Event) -> str:
+    """Return the event's class name in words, followed by its details."""
+    details = [
         str(value)
         for name in ("reason", "holder", "message", "master", "name")
         if (value := getattr(event, name, ""))
     ]
-    words = _words(type(event).__name__)
-    return f"{words}: {_line('; '.join(told))}" if told else words
+    title = _camel_case_to_words(type(event).__name__)
+    return f"{title}: {_single_line('; '.join(details))}" if details else title
 
 
-def _words(name: str) -> str:
-    """`LeadershipLost` as `leadership lost`."""
+def _camel_case_to_words(name: str) -> str:
+    """Turn a name such as `LeadershipLost` into `leadership lost`."""
     return "".join(f" {letter.lower()}" if letter.isupper() else letter for letter in name).strip()
 
 
-def _line(text: str) -> str:
+def _single_line(text: str) -> str:
     return " ".join(text.split())
 
 
-def _recorded(before: Record, after: Record) -> Iterator[HistoryEntry]:
+def _record_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
+    """Yield entries for changes to the record: members, membership changes and reseeds."""
     if before is after:
         return
-    known = {member.name: member for member in before.members}
+    old_members = {member.name: member for member in before.members}
     for member in after.members:
-        was = known.get(member.name)
-        if was is None or was.step is not member.step:
-            place = "" if was else f" on {member.hostname}"
-            text = f"{member.name} is {_STEPS[member.step]}{place}"
+        old_member = old_members.get(member.name)
+        if old_member is None or old_member.step is not member.step:
+            host_note = "" if old_member else f" on {member.hostname}"
+            text = f"{member.name} is {_MEMBER_STEP_TEXTS[member.step]}{host_note}"
             yield HistoryEntry(kind=HistoryKind.MEMBER, text=text)
-        if was is not None:
-            yield from _ends(was, member)
-    yield from _change(before, after)
-    yield from reseed_news(before, after)
+        if old_member is not None:
+            yield from _presumed_death_history(old_member, member)
+    yield from _membership_change_history(before, after)
+    yield from reseed_history(before, after)
 
 
-def _ends(before: Member, after: Member) -> Iterator[HistoryEntry]:
-    """Ends that no status update proved: a member counts as dead, or turns out to be alive."""
-    known = {task.id: task.ended for task in before.tasks}
+def _presumed_death_history(before: Member, after: Member) -> Iterator[HistoryEntry]:
+    """Yield a warning if a member is presumed dead without proof, or turns out to be alive."""
+    old_end_states = {task.id: task.ended for task in before.tasks}
     for task in after.tasks:
-        if task.ended == known.get(task.id, ""):
+        if task.ended == old_end_states.get(task.id, ""):
             continue
         if not task.ended:
             text = f"{after.name} was considered dead, but is still running"
@@ -279,27 +309,37 @@ def _ends(before: Member, after: Member) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.MEMBER, text=text, warning=True)
 
 
-def _change(before: Record, after: Record) -> Iterator[HistoryEntry]:
+def _membership_change_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
+    """Yield entries for a membership change that has finished or stopped, and for a new one."""
     old, new = before.change, after.change
-    if old and new and (old.kind, _subject(old)) == (new.kind, _subject(new)):
+    if (
+        old
+        and new
+        and (old.kind, _changed_member_name(old)) == (new.kind, _changed_member_name(new))
+    ):
         return
     if old is not None:
-        doing, done = (text.format(_subject(old)) for text in _CHANGES[old.kind])
-        if before.generation == after.generation and _succeeded(old, after):
-            yield HistoryEntry(kind=HistoryKind.CHANGE, text=done, about={"repair": done})
+        in_progress_text, done_text = (
+            text.format(_changed_member_name(old)) for text in _CHANGE_TEXTS[old.kind]
+        )
+        if before.generation == after.generation and _change_succeeded(old, after):
+            yield HistoryEntry(kind=HistoryKind.CHANGE, text=done_text, about={"repair": done_text})
         else:
-            yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"stopped {doing}")
+            yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"stopped {in_progress_text}")
     if new is not None:
         yield HistoryEntry(
-            kind=HistoryKind.CHANGE, text=_CHANGES[new.kind][0].format(_subject(new))
+            kind=HistoryKind.CHANGE,
+            text=_CHANGE_TEXTS[new.kind][0].format(_changed_member_name(new)),
         )
 
 
-def _subject(change: Change) -> str:
+def _changed_member_name(change: Change) -> str:
+    """Return the name of the member that `change` affects, or its etcd ID if it has no name."""
     return change.member or f"member {change.id}"
 
 
-def _succeeded(change: Change, after: Record) -> bool:
+def _change_succeeded(change: Change, after: Record) -> bool:
+    """Return whether the record shows that the membership change has taken effect."""
     member = after.member(change.member)
     if member is None or member.step is Step.REMOVING:
         return change.kind is ChangeKind.REMOVE
@@ -308,20 +348,23 @@ def _succeeded(change: Change, after: Record) -> bool:
     return change.kind is ChangeKind.ADD and bool(member.id)
 
 
-def _asked(step: Taken[Model, Record]) -> Iterator[HistoryEntry]:
+def _command_history(step: StepResult[Model, Record]) -> Iterator[HistoryEntry]:
+    """Yield entries for the step's commands that launch or stop a task, or stop an executor."""
     for command in step.commands:
         if isinstance(command, Launch):
             for task in command.tasks:
                 text = f"launching {task.id} on agent {task.agent_id}"
                 member = step.model.record.owner(task.id)
-                again = number_of(task.id) > 1
+                is_restart = number_of(task.id) > 1
                 about = (
-                    {"repair": f"restarted {member.name} with its data"} if member and again else {}
+                    {"repair": f"restarted {member.name} with its data"}
+                    if member and is_restart
+                    else {}
                 )
                 yield HistoryEntry(kind=HistoryKind.LAUNCH, text=text, about=about)
         elif isinstance(command, Kill):
             text = f"stopping task {command.task_id}"
-            warning = _unplanned(command.task_id, step.model.record)
+            warning = _is_expected_to_run(command.task_id, step.model.record)
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=warning)
         elif isinstance(command, Shutdown):
             text = f"shutting down executor {command.executor_id}"

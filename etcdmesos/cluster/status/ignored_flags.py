@@ -1,4 +1,4 @@
-"""Which flags have no effect on this cluster, or none yet, and why."""
+"""Explains which flags have no effect on this cluster, or no effect yet."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ from etcdmesos.etcd.members import FoundCluster
 from etcdmesos.statemachine.step import Event
 
 
-def flag_news(event: Event, before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """The warnings about ignored flags, once the record is loaded."""
+def ignored_flag_history(event: Event, before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the warnings about ignored flags in the step that loads the record."""
     if isinstance(event, RecordLoaded) and after.store.loaded and not before.store.loaded:
         kind = HistoryKind.RECORD if after.settings.adopt else HistoryKind.RESTORE
-        for reason in ignored_origins(after):
+        for reason in ignored_origin_flags(after):
             yield HistoryEntry(kind=kind, text=str(reason), warning=True, reason=str(reason.code))
 
 
-def ignored_origins(model: Model) -> Iterator[Reason]:
-    """Why -adopt or -restore-from is ignored: they apply only to a new cluster."""
+def ignored_origin_flags(model: Model) -> Iterator[Reason]:
+    """Yield a warning if -adopt or -restore-from is ignored.  They apply only to a new cluster."""
     record, settings = model.record, model.settings
-    if not (said := _why_not_new(model)):
+    if not (blocker := _bootstrap_blocker(model)):
         return
     adopting = record.move is not None and not (record.moves_out or record.uninstalling)
     if settings.adopt and not adopting:
-        yield Reason(Code.FLAG_IGNORED, flag="-adopt", said=said)
+        yield Reason(Code.FLAG_IGNORED, flag="-adopt", said=blocker)
     if settings.restore.source is not None:
         flag = f"-restore-from={settings.restore.source}"
-        yield Reason(Code.FLAG_IGNORED, flag=flag, said=said)
+        yield Reason(Code.FLAG_IGNORED, flag=flag, said=blocker)
 
 
-def _why_not_new(model: Model) -> str:
-    """Why this scheduler starts no new cluster; "" if it starts one."""
+def _bootstrap_blocker(model: Model) -> str:
+    """Return why this scheduler will not start a new cluster, or "" if it will."""
     record, run_mode = model.record, model.settings.run_mode
     if run_mode is RunMode.UNINSTALL:
         return "-uninstall deletes it"
@@ -47,17 +47,17 @@ def _why_not_new(model: Model) -> str:
         return f"it was uninstalled, so first delete its record with -uninstall={name}"
     if is_new(record) and run_mode is RunMode.RUN:
         return ""
-    last = record.restores[-1:]
-    return f"it was restored from {last[0].source}" if last else "it is not new"
+    last_restore = record.restores[-1:]
+    return f"it was restored from {last_restore[0].source}" if last_restore else "it is not new"
 
 
-def deferred_tls(model: Model) -> Iterator[Reason]:
-    """That new members cannot insist on TLS, as the members of an adopted cluster have none."""
+def deferred_tls_warnings(model: Model) -> Iterator[Reason]:
+    """Yield a warning if new members cannot require TLS, because adopted members do not use it."""
     record, settings = model.record, model.settings
     if not record.moves_out and launch_tls_mode(record, settings) != configured_tls_mode(settings):
         yield Reason(Code.TLS_NOT_ENFORCED)
 
 
 def deferred_by_adoption(model: Model, found: FoundCluster) -> Iterator[Reason]:
-    """The same before the cluster that was found is adopted."""
-    return deferred_tls(taken_in(model, found, 0.0))
+    """Yield the warnings about TLS that would apply once the cluster `found` is adopted."""
+    return deferred_tls_warnings(taken_in(model, found, 0.0))

@@ -1,4 +1,8 @@
-"""The data of former members, for people and their tools."""
+"""Describes the kept data of former members for the admin API and the history.
+
+A leftover is a former member whose data is kept, because it may have writes that the cluster lost
+in a reseed or restore, or because the member was removed as corrupt.
+"""
 
 from __future__ import annotations
 
@@ -17,30 +21,32 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
 
 
-def described(model: Model) -> list[dict[str, Any]]:
-    """The `leftovers` of /stats."""
+def leftover_stats(model: Model) -> list[dict[str, Any]]:
+    """Return the field `leftovers` of /stats."""
     return [
         {
-            "member": one.name,
-            "hostname": one.member.hostname,
-            "state": _state(model, one),
-            "base_revision": one.base,
-            "revision": one.revision or None,
-            "writes": describe_unique_writes(one),
-            "until": _until(one),
-            "backup": backup_of(model, one),
-            "failure": one.failure or _upload_failure(model, one),
-            "text": str(_reason(model, one)),
+            "member": leftover.name,
+            "hostname": leftover.member.hostname,
+            "state": _leftover_state(model, leftover),
+            "base_revision": leftover.base,
+            "revision": leftover.revision or None,
+            "writes": describe_unique_writes(leftover),
+            "until": _expiry_time(leftover),
+            "backup": backup_of(model, leftover),
+            "failure": leftover.failure or _upload_failure(model, leftover),
+            "text": str(_leftover_reason(model, leftover)),
         }
-        for one in model.record.leftovers
+        for leftover in model.record.leftovers
     ]
 
 
-def _until(leftover: Leftover) -> str:
+def _expiry_time(leftover: Leftover) -> str:
+    """Return when the leftover will be deleted, or "" if it is kept without a deadline."""
     return iso(leftover.until) if expires(leftover) else ""
 
 
-def _state(model: Model, leftover: Leftover) -> str:
+def _leftover_state(model: Model, leftover: Leftover) -> str:
+    """Return the leftover's `state` for /stats.  To measure it means to read its revision."""
     if leftover.removed_as_corrupt:
         return "corrupt"
     if leftover.revision:
@@ -51,114 +57,137 @@ def _state(model: Model, leftover: Leftover) -> str:
 
 
 def describe_unique_writes(leftover: Leftover) -> int | None:
-    """How many revisions it has that the cluster lacks; None if revisions do not tell."""
+    """Return how many revisions the leftover has that the cluster lacks, or None if unknown.
+
+    A difference of BUMP or more comes from the revision bump of a restore, not from writes.
+    """
     count = max(0, leftover.revision - leftover.base)
     return count if leftover.revision and leftover.base and count < BUMP else None
 
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
+    """Return why the leftover's snapshot could not be uploaded, or "" if that has not failed."""
     return "" if backup_of(model, leftover) else view_of(model, leftover).upload_failure
 
 
-def _reason(model: Model, leftover: Leftover) -> Reason:
+def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
+    """Return the reason that describes the current state of the leftover."""
     member = leftover.member
-    about = {"member": member.name, "hostname": member.hostname, "until": _until(leftover)}
+    details = {"member": member.name, "hostname": member.hostname, "until": _expiry_time(leftover)}
     if leftover.removed_as_corrupt:
-        return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **about)
+        return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **details)
     if member.data_gone and not leftover.backup:
-        return Reason(Code.LEFTOVER_NOT_FOUND, **{**about, "until": iso(leftover.until)})
+        return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
     if leftover.revision:
-        about["said"] = _upload_failure(model, leftover)
+        details["said"] = _upload_failure(model, leftover)
         if (writes := describe_unique_writes(leftover)) is None:
-            return Reason(Code.WRITES_MAY_BE_LOST, **about)
-        return Reason(Code.WRITES_LOST, count=writes, **about)
+            return Reason(Code.WRITES_MAY_BE_LOST, **details)
+        return Reason(Code.WRITES_LOST, count=writes, **details)
     if leftover.failure:
-        return Reason(Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=member.sandbox, **about)
+        return Reason(
+            Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=member.sandbox, **details
+        )
     if is_running(model, leftover):
-        return Reason(Code.LEFTOVER_RETURNED, **about)
-    return Reason(Code.LEFTOVER_NEEDS_ROOM if leftover.returned else Code.LEFTOVER_AWAITED, **about)
+        return Reason(Code.LEFTOVER_RETURNED, **details)
+    return Reason(
+        Code.LEFTOVER_NEEDS_ROOM if leftover.returned else Code.LEFTOVER_AWAITED, **details
+    )
 
 
-def lost_writes(model: Model) -> Iterator[tuple[str, Reason]]:
-    """The former members that the operator should look at, each with the reason."""
-    for one in model.record.leftovers:
-        missing = one.member.data_gone and not one.backup
-        if (one.revision > one.base or one.failure) and not (one.removed_as_corrupt or missing):
-            yield one.name, _reason(model, one)
+def lost_write_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
+    """Yield the name and a warning for each leftover that has lost writes or is unreadable."""
+    for leftover in model.record.leftovers:
+        data_missing = leftover.member.data_gone and not leftover.backup
+        if (leftover.revision > leftover.base or leftover.failure) and not (
+            leftover.removed_as_corrupt or data_missing
+        ):
+            yield leftover.name, _leftover_reason(model, leftover)
 
 
-def leftover_news(before: Record, after: Model) -> Iterator[HistoryEntry]:
-    """What a step changed about the leftovers."""
+def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
+    """Yield entries for leftovers that a step has read, backed up, released or dropped."""
     if before.leftovers is after.record.leftovers or not before.served:
         return
-    now = {one.name: one for one in after.record.leftovers}
-    for was in before.leftovers:
-        one, name = now.get(was.name), was.name
-        if one is None:
-            yield _entry(f"{name} is no longer kept{_why_dropped(after, was)}")
+    current_by_name = {new.name: new for new in after.record.leftovers}
+    for old in before.leftovers:
+        new, name = current_by_name.get(old.name), old.name
+        if new is None:
+            yield _leftover_entry(f"{name} is no longer kept{_drop_explanation(after, old)}")
             continue
-        changed = (one.revision, one.failure) != (was.revision, was.failure)
-        if changed or (is_running(after, one) and one.returned and not was.returned):
-            reason = _reason(after, one)
-            yield _entry(str(reason), str(reason.code), warning=one.revision > one.base)
-        if one.backup != was.backup:
-            yield _entry(f"the snapshot of {name} was saved as backup {one.backup}")
-        if one.released and not was.released:
-            yield _entry(
+        result_changed = (new.revision, new.failure) != (old.revision, old.failure)
+        if result_changed or (is_running(after, new) and new.returned and not old.returned):
+            reason = _leftover_reason(after, new)
+            yield _leftover_entry(str(reason), str(reason.code), warning=new.revision > new.base)
+        if new.backup != old.backup:
+            yield _leftover_entry(f"the snapshot of {name} was saved as backup {new.backup}")
+        if new.released and not old.released:
+            yield _leftover_entry(
                 f"releasing {name} to make room for a new member; its snapshot stays at the backup "
                 "target"
             )
 
 
-def _why_dropped(model: Model, leftover: Leftover) -> str:
+def _drop_explanation(model: Model, leftover: Leftover) -> str:
+    """Return a suffix that explains why the leftover is no longer kept, or ""."""
     snapshot = snapshot_of(model, leftover)
     if snapshot is not None and snapshot.revision <= leftover.base:
         return ": it has no writes that this cluster lacks"
     return f": backup {leftover.backup} has its data" if backup_of(model, leftover) else ""
 
 
-def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
+def _leftover_entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
     return HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, reason=reason, warning=warning)
 
 
-def of_the_room(model: Model, now: float) -> Iterator[Reason]:
-    """That kept data leaves no room for a new member."""
-    if back := returned_data(model, now):
-        yield Reason(Code.DATA_IS_BACK, members=back)
-    names = tuple(name for name in blocking_placement(model, now) if not _leaves_soon(model, name))
+def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the reasons why the kept data of former members leaves no room for a new member."""
+    if returned := returned_data(model, now):
+        yield Reason(Code.DATA_IS_BACK, members=returned)
+    names = tuple(
+        name for name in blocking_placement(model, now) if not _will_be_released_soon(model, name)
+    )
     if names:
         kept = tuple(describe_kept_data(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
 
 
-def _leaves_soon(model: Model, name: str) -> bool:
-    """Whether its snapshot is on its way to the backup target, after which it makes room."""
-    one = model.record.leftover(name)
+def _will_be_released_soon(model: Model, name: str) -> bool:
+    """Return whether the leftover will make room without the operator's help.
+
+    That happens once its snapshot is at the backup target.
+    """
+    leftover = model.record.leftover(name)
     if (
-        one is None
-        or one.removed_as_corrupt
-        or one.member.data_gone
+        leftover is None
+        or leftover.removed_as_corrupt
+        or leftover.member.data_gone
         or model.backups.catalogue is None
     ):
         return False
-    has_task = is_running(model, one) or (one.launches > 0 and not one.task.ended)
-    uploads = bool(backup_of(model, one)) or (has_task and model.phase != "restoring")
-    return uploads and not (one.failure or _upload_failure(model, one))
+    has_task = is_running(model, leftover) or (leftover.launches > 0 and not leftover.task.ended)
+    saved_or_uploading = bool(backup_of(model, leftover)) or (
+        has_task and model.phase != "restoring"
+    )
+    return saved_or_uploading and not (leftover.failure or _upload_failure(model, leftover))
 
 
 def describe_kept_data(model: Model, name: str, now: float) -> str:
-    """What is kept of that member, where, and until when."""
+    """Describe which data of the former member is kept, on which host, and until when."""
     host, leftover = kept_data_hosts(model)[name], model.record.leftover(name)
-    what = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
-    return f"the {what} of {name} on {host} is kept until {kept_until(model, name, now)}"
+    storage = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
+    return f"the {storage} of {name} on {host} is kept until {kept_until(model, name, now)}"
 
 
 def kept_until(model: Model, name: str, now: float) -> str:
-    """Until when the data of that former member is kept: a time, or a condition."""
-    kept = model.record.leftover(name)
-    if kept is not None and not (expires(kept) or kept.member.data_gone):
+    """Return until when the former member's data is kept, as a time or as a condition in words."""
+    leftover = model.record.leftover(name)
+    if leftover is not None and not (expires(leftover) or leftover.member.data_gone):
         return "you release it"
-    left = kept or next((one for one in model.record.volumes_left if one.member == name), None)
-    if left is None:
+    kept_data = leftover or next(
+        (volume for volume in model.record.volumes_left if volume.member == name), None
+    )
+    if kept_data is None:
         return "a day after the restore"
-    return iso(left.until) if left.until > model.unix_time(now) else "the cluster has quorum"
+    return (
+        iso(kept_data.until) if kept_data.until > model.unix_time(now) else "the cluster has quorum"
+    )

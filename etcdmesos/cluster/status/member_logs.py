@@ -1,4 +1,4 @@
-"""TODO."""
+"""Finds the task whose sandbox has a member's logs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from etcdmesos.cluster.state.model import Model
 
 @frozen(kw_only=True)
 class Written:
-    """A task of a member, and where it ran."""
+    """The IDs that locate a task's sandbox."""
 
     task: str
     agent_id: str
@@ -17,26 +17,37 @@ class Written:
 
 
 def written_by(model: Model, member: str, *, before: bool = False) -> Written | None:
-    """The last task of `member`, even if that has been replaced, or the one `before` it; None if
-    there is no record of one."""
+    """Return the member's last task, or the previous one if `before` is set.
+
+    This also finds members that have been replaced.  Return None if no such task is known.  A
+    task's ID is the member's name, a hyphen, and a number that starts at 1.
+    """
     record = model.record
-    recorded = [
+    saved_tasks = [
         task
-        for one in (*record.members, *record.lost_members, *(x.member for x in record.leftovers))
-        if one.name == member and one.outside is None
-        for task in one.tasks
+        for candidate in (
+            *record.members,
+            *record.lost_members,
+            *(leftover.member for leftover in record.leftovers),
+        )
+        if candidate.name == member and candidate.outside is None
+        for task in candidate.tasks
     ]
-    agents = {task: status.agent_id for task, status in model.tasks.items() if status.agent_id}
-    agents = {task: agent for task, agent in agents.items() if task.rpartition("-")[0] == member}
-    agents |= {task.id: task.agent_id for task in recorded}
-    if not agents:
+    agent_by_task = {
+        task: status.agent_id for task, status in model.tasks.items() if status.agent_id
+    }
+    agent_by_task = {
+        task: agent for task, agent in agent_by_task.items() if task.rpartition("-")[0] == member
+    }
+    agent_by_task |= {task.id: task.agent_id for task in saved_tasks}
+    if not agent_by_task:
         return None
-    number = max(int(task.rpartition("-")[2]) for task in agents)
-    agent = agents[f"{member}-{number}"]
+    number = max(int(task.rpartition("-")[2]) for task in agent_by_task)
+    agent = agent_by_task[f"{member}-{number}"]
     if before:
         number -= 1
         # A member that is restarted on its data stays on its agent.
-        agent = agents.get(f"{member}-{number}", agent)
+        agent = agent_by_task.get(f"{member}-{number}", agent)
     task = f"{member}-{number}"
     # An executor has the name of its task.
     return Written(task=task, agent_id=agent, executor_id=task) if number else None

@@ -1,5 +1,6 @@
-"""Members outside, as people are told of them: who is there, what is awaited, how the next one is
-started, and who may go.
+"""Describes an adoption or a move out of Mesos, and how to start an external member.
+
+An external member is an etcd that belongs to the cluster but does not run as a Mesos task.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Step
-from etcdmesos.cluster.status.ignored_flags import deferred_tls
+from etcdmesos.cluster.status.ignored_flags import deferred_tls_warnings
 from etcdmesos.cluster.tasks.launch import initial_cluster
 from etcdmesos.etcd.members import bracketed, secure_options
 
 
-def of_the_adoption(model: Model) -> Iterator[Reason]:
-    """Why the cluster that -adopt names is not taken in yet."""
+def adoption_reasons(model: Model) -> Iterator[Reason]:
+    """Yield the reasons why the cluster that -adopt names has not been adopted yet."""
     view = model.adoption
     yield Reason(Code.NOT_TAKEN_IN, urls=model.settings.adopt)
     if view.failure:
@@ -33,29 +34,32 @@ def of_the_adoption(model: Model) -> Iterator[Reason]:
         yield from objections(model, view.found, view.found_at)
 
 
-def of_the_move(model: Model) -> Iterator[Reason]:
-    """What the move waits for."""
+def move_reasons(model: Model) -> Iterator[Reason]:
+    """Yield what the move into or out of Mesos is waiting for."""
     record = model.record
-    move, outside = record.move, external_members(record)
+    move, external = record.move, external_members(record)
     if move is None:
         return
     if move.stage is MoveStage.OUT:
-        here = tuple(member.name for member in record.members if member.outside is None)
+        in_mesos = tuple(member.name for member in record.members if member.outside is None)
         if command_line(model):
-            yield Reason(Code.START_OUTSIDER, member=outside[-1].name)
-        elif here:
-            yield Reason(Code.MOVING_OUT, members=here)
-    elif move.stage is MoveStage.IN and len(outside) == 1:
-        yield Reason(Code.LAST_OUTSIDER, member=outside[0].name)
-    elif outside:
-        yield Reason(Code.MOVING_IN, members=tuple(member.name for member in outside))
+            yield Reason(Code.START_OUTSIDER, member=external[-1].name)
+        elif in_mesos:
+            yield Reason(Code.MOVING_OUT, members=in_mesos)
+    elif move.stage is MoveStage.IN and len(external) == 1:
+        yield Reason(Code.LAST_OUTSIDER, member=external[0].name)
+    elif external:
+        yield Reason(Code.MOVING_IN, members=tuple(member.name for member in external))
     if stopped(model) is not None and model.adoption.found is not None:
         yield from refusals(model.adoption.found)
-    yield from deferred_tls(model)
+    yield from deferred_tls_warnings(model)
 
 
-def outside(model: Model) -> dict[str, Any] | None:
-    """The `outside` of /stats; None if nothing runs there, and nothing left lately."""
+def external_member_stats(model: Model) -> dict[str, Any] | None:
+    """Return the field `outside` of /stats.
+
+    Return None if no move is in progress and no external member has left recently.
+    """
     record = model.record
     if record.move is None and not record.left_outside:
         return None
@@ -63,45 +67,45 @@ def outside(model: Model) -> dict[str, Any] | None:
         "stage": record.move.stage.value if record.move is not None else "",
         "members": [member.name for member in external_members(record)],
         "may_be_stopped": [
-            {"name": one.name, "client_url": one.client_url} for one in record.left_outside
+            {"name": former.name, "client_url": former.client_url} for former in record.left_outside
         ],
         "start": command_line(model),
         "certificate": certificate_command(model),
     }
 
 
-# How the operator starts a member outside
-
-
 def command_line(model: Model) -> str:
-    """What to run at the place of the member that is to be started outside; "" while there is none,
-    or it is not on etcd's list yet."""
+    """Return the etcd command with which the operator starts the next external member.
+
+    Return "" if no external member waits to be started, or if etcd does not list it yet.
+    """
     member, listing = learner(model.record), model.membership.listing
     if member is None or member.outside is None or member.step is not Step.LAUNCHING:
         return ""
     if listing is None or listing.entry(member.id) is None:
         return ""
-    address, clients = _listening(member), member.peer_port - 1
+    address, client_port = _listen_address(member), member.peer_port - 1
     options = {
         "name": member.name,
         "data-dir": f"{member.name}.etcd",
         "initial-cluster-state": "existing",
-        # It starts only if this is etcd's list of members.
+        # etcd starts only if this matches the cluster's member list.
         "initial-cluster": initial_cluster(model.record.members, listing),
         "initial-advertise-peer-urls": ",".join(member.peer_urls),
         "listen-peer-urls": f"{member.scheme}://{address}:{member.peer_port}",
-        "advertise-client-urls": f"{member.scheme}://{bracketed(member.host)}:{clients}",
-        "listen-client-urls": f"{member.scheme}://{address}:{clients}",
+        "advertise-client-urls": f"{member.scheme}://{bracketed(member.host)}:{client_port}",
+        "listen-client-urls": f"{member.scheme}://{address}:{client_port}",
         "quota-backend-bytes": str(model.settings.quota_bytes),
-        # As here; 3.4 has another default.
+        # The members in Mesos use pre-vote, but it is off by default in etcd 3.4.
         "pre-vote": "true",
     }
-    ours = (f"--{name}={value}" for name, value in options.items())
-    more = (*etcd_options(model.record, model.settings), *_secure(model, member))
-    return shlex.join(["etcd", *ours, *more])
+    flags = (f"--{name}={value}" for name, value in options.items())
+    extra_flags = (*etcd_options(model.record, model.settings), *_tls_flags(model, member))
+    return shlex.join(["etcd", *flags, *extra_flags])
 
 
-def _secure(model: Model, member: Member) -> tuple[str, ...]:
+def _tls_flags(model: Model, member: Member) -> tuple[str, ...]:
+    """Return etcd's TLS flags for an external member, or none if it does not use TLS."""
     if member.scheme != "https":
         return ()
     return secure_options(
@@ -114,16 +118,18 @@ def _secure(model: Model, member: Member) -> tuple[str, ...]:
 
 
 def certificate_command(model: Model) -> str:
-    """How the operator makes the certificate for the member that is to be started; "" if it needs
-    none, or there is no such member."""
+    """Return the command that creates the certificate for the next external member.
+
+    Return "" if there is no such member, or if it needs no certificate.
+    """
     member = learner(model.record)
     if not command_line(model) or member is None or member.scheme != "https":
         return ""
-    places = f"{member.host},{members_name(model.record.framework_name)}"
-    return shlex.join(["etcd-mesos-ctl", "client-cert", member.name, f"-serves={places}"])
+    host_names = f"{member.host},{members_name(model.record.framework_name)}"
+    return shlex.join(["etcd-mesos-ctl", "client-cert", member.name, f"-serves={host_names}"])
 
 
-def _listening(member: Member) -> str:
-    """etcd listens on addresses alone, so that of a host name may be any."""
-    numeric = ":" in member.host or member.host.replace(".", "").isdigit()
-    return bracketed(member.host) if numeric else "0.0.0.0"  # noqa: S104 (for who runs it to say)
+def _listen_address(member: Member) -> str:
+    """Return the member's IP address, or 0.0.0.0 if it has a host name, which etcd cannot bind."""
+    is_ip_address = ":" in member.host or member.host.replace(".", "").isdigit()
+    return bracketed(member.host) if is_ip_address else "0.0.0.0"  # noqa: S104 (only a suggestion)

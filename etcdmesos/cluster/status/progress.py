@@ -1,6 +1,7 @@
-"""How far an operation is: its steps, and what a rollout or freeing space would do.
+"""Describes the operation in progress as a list of steps, and says which of them are done.
 
-Worked out from the record and the phase; nothing is decided here, and nothing parses the texts.
+The steps are derived from the record and the phase.  Nothing is decided here, and no code parses
+the texts.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner, voters
-from etcdmesos.cluster.queries.recovery_attempt import active_restore as restore_under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
@@ -40,9 +41,10 @@ ROLLOUT = "rollout"
 
 @frozen
 class Progress:
-    """An operation of several steps."""
+    """The steps of an operation, and how far it has got."""
 
     what: str
+    """The name of the operation, such as "replacing a member"."""
     steps: tuple[str, ...]
     at: int
     """The number of steps that are done."""
@@ -51,22 +53,23 @@ class Progress:
         return step_in_words(self.to_json())
 
     def to_json(self) -> dict[str, Any]:
+        """Return the field `under_way` of /v1/status, with each step marked done, now or next."""
         states = ("done", "now", "next")
         steps = [
-            {"text": text, "state": states[(n >= self.at) + (n > self.at)]}
-            for n, text in enumerate(self.steps)
+            {"text": text, "state": states[(index >= self.at) + (index > self.at)]}
+            for index, text in enumerate(self.steps)
         ]
         return {"what": self.what, "steps": steps}
 
 
 def progress_of(model: Model, now: float) -> Progress | None:
-    """The operation under way at `now`; None when there is none."""
-    steps_of = _PHASES.get(model.phase)
-    return None if steps_of is None else steps_of(model, now)
+    """Return the progress of the current operation, or None if there is none."""
+    describe = _PROGRESS_BY_PHASE.get(model.phase)
+    return None if describe is None else describe(model, now)
 
 
 def planned_work(model: Model, now: float) -> str:
-    """Why the phase is "degraded" although nothing has failed; "" if that is not the case."""
+    """Describe the planned work that makes the phase "degraded" without a failure, or return ""."""
     if model.phase != "degraded" or availability(model, now).state is not State.HEALTHY:
         return ""
     if (progress := progress_of(model, now)) is not None:
@@ -74,7 +77,8 @@ def planned_work(model: Model, now: float) -> str:
     return "planned work: moving the leadership" if moving_leader(model, now) else ""
 
 
-def _bootstrap(model: Model, _now: float) -> Progress | None:
+def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
+    """Return the progress of a bootstrap, or None while an earlier cluster's backups block it."""
     if model.record.unended_backups:
         return None
     members, size = model.record.members, model.record.target_size
@@ -89,61 +93,76 @@ def _bootstrap(model: Model, _now: float) -> Progress | None:
     return Progress("starting a new cluster", steps, 1 + launched if members else 0)
 
 
-def _membership(model: Model, now: float) -> Progress | None:
+def _running_cluster_progress(model: Model, now: float) -> Progress | None:
+    """Return the progress of a membership change, or else of other work on a running cluster."""
     record = model.record
     change, joining = record.change, learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
         return Progress("removing an unknown member", (f"remove {change.id}",), 0)
-    if (planned := _planned(model, now)) is not None:
+    if (planned := _planned_change_progress(model, now)) is not None:
         return planned
-    leaving = next((m.name for m in record.members if m.step is Step.REMOVING), "")
-    missing = len(record.members) < record.target_size and assess(model, now).serving
-    if leaving or joining is not None or missing:
+    being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
+    needs_member = len(record.members) < record.target_size and assess(model, now).serving
+    if being_removed or joining is not None or needs_member:
         name = joining.name if joining is not None else "a new member"
-        if leaving:
-            return Progress("replacing a member", (f"remove {leaving}", *_adding(name)), 0)
-        done = 0 if joining is None else _done_for(model, joining)
-        has_lost_one = record.next_member > len(record.members) + 1
-        if has_lost_one and availability(model, now).state is not State.HEALTHY:
-            steps = ("remove the failed member", *_adding(name))
+        if being_removed:
+            return Progress(
+                "replacing a member", (f"remove {being_removed}", *_add_member_steps(name)), 0
+            )
+        done = 0 if joining is None else _add_steps_done(model, joining)
+        has_lost_member = record.next_member > len(record.members) + 1
+        if has_lost_member and availability(model, now).state is not State.HEALTHY:
+            steps = ("remove the failed member", *_add_member_steps(name))
             return Progress("replacing a member", steps, 1 + done)
-        return Progress("adding a member", _adding(name), done)
-    return _defrag(model) or _rollback(model) or _updating(model, now)
+        return Progress("adding a member", _add_member_steps(name), done)
+    return _defrag_progress(model) or _rollback_progress(model) or _rollout_progress(model, now)
 
 
-def _planned(model: Model, now: float) -> Progress | None:
-    """A healthy member is being replaced, or the cluster resized."""
+def _planned_change_progress(model: Model, now: float) -> Progress | None:
+    """Return the progress of replacing a healthy member or of shrinking the cluster, or None.
+
+    A planned replacement adds the new member before it removes the old one.
+    """
     record, joining = model.record, learner(model.record)
     if (
         record.moves_out
         and not in_progress(model, Operation.MEMBERSHIP, now)
         and not any(m.leaves_alone for m in record.members)
     ):
-        return None  # the operator starts the next one
-    going = next((m.name for m in record.members if m.step is Step.REMOVING), "")
-    order = in_leaving_order(record.members, assess(model, now))
-    away = next((m.name for m in order if m.leaving and going in ("", m.name)), "")
-    stays = [member for member in record.members if member.name != departing(record)]
-    well = not any(model.ended(member) for member in stays)
-    if not well or not record.served:
+        return None  # the operator has to start the next external member
+    being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
+    leaving_order = in_leaving_order(record.members, assess(model, now))
+    to_replace = next(
+        (m.name for m in leaving_order if m.leaving and being_removed in ("", m.name)), ""
+    )
+    staying = [member for member in record.members if member.name != departing(record)]
+    others_alive = not any(model.ended(member) for member in staying)
+    if not others_alive or not record.served:
         return None
-    spare = len(voters(record)) > record.target_size
-    if (record.change is not None and record.change.planned) or (spare and joining is None):
-        if not away:
-            return Progress("shrinking the cluster", (f"remove {going or 'a member'}",), 0)
+    has_extra_voter = len(voters(record)) > record.target_size
+    if (record.change is not None and record.change.planned) or (
+        has_extra_voter and joining is None
+    ):
+        if not to_replace:
+            return Progress("shrinking the cluster", (f"remove {being_removed or 'a member'}",), 0)
         external = external_members(record) if record.moves_out else ()
-        came = external[-1] if external else max(record.members, key=lambda member: member.number)
-        adding = _adding(came.name)
-        return Progress(f"replacing {away}", (*adding, f"remove {away}"), len(adding))
-    if not away:
+        newcomer = (
+            external[-1] if external else max(record.members, key=lambda member: member.number)
+        )
+        add_steps = _add_member_steps(newcomer.name)
+        return Progress(
+            f"replacing {to_replace}", (*add_steps, f"remove {to_replace}"), len(add_steps)
+        )
+    if not to_replace:
         return None
     name = joining.name if joining is not None else "a new member"
-    steps = (*_adding(name), f"remove {away}")
-    done = 0 if joining is None else _done_for(model, joining)
-    return Progress(f"replacing {away}", steps, done)
+    steps = (*_add_member_steps(name), f"remove {to_replace}")
+    done = 0 if joining is None else _add_steps_done(model, joining)
+    return Progress(f"replacing {to_replace}", steps, done)
 
 
-def _adding(name: str) -> tuple[str, ...]:
+def _add_member_steps(name: str) -> tuple[str, ...]:
+    """Return the steps that add the member `name`."""
     return (
         "find an agent",
         f"add {name} as a learner",
@@ -153,57 +172,64 @@ def _adding(name: str) -> tuple[str, ...]:
     )
 
 
-def _done_for(model: Model, joining: Member) -> int:
-    """How many of these steps are done for the learner."""
+def _add_steps_done(model: Model, joining: Member) -> int:
+    """Return how many of the `_add_member_steps` are done for the learner `joining`."""
     change = model.record.change
     if change is not None and change.kind is ChangeKind.PROMOTE:
         return 4
     return {Step.ADDING: 1, Step.LAUNCHING: 2}.get(joining.step, 3)
 
 
-def _defrag(model: Model) -> Progress | None:
+def _defrag_progress(model: Model) -> Progress | None:
+    """Return the progress of the defragmentation, or None if none is running."""
     run = model.defrag
     if run is None or not run.under_way:
         return None
-    # The one being defragmented now comes first, and the leader last.
-    left = sorted(run.left, key=lambda name: name != member_asked(model))
-    names = (*(one.member for one in run.done), *left)
-    last = () if run.early else ("disarm the alarm",)
-    steps = (*(f"defragment {name}" for name in names), *last)
+    # The member that is being defragmented comes first, and the leader last.
+    remaining = sorted(run.left, key=lambda name: name != member_asked(model))
+    names = (*(result.member for result in run.done), *remaining)
+    disarm_step = () if run.early else ("disarm the alarm",)
+    steps = (*(f"defragment {name}" for name in names), *disarm_step)
     return Progress("freeing space in etcd", steps, len(run.done))
 
 
-def updating_now(model: Model, now: float) -> list[Member]:
-    """The members that are marked for a planned restart or are not back from it, in their order."""
+def restarting_members(model: Model, now: float) -> list[Member]:
+    """Return the voters that are marked for a planned restart or are not back from one.
+
+    A member that is already out of service comes first.  The others follow in restart order.
+    """
     members = [m for m in voters(model.record) if m.renewal or returning(model, m, now)]
     ordered = in_turn(members, assess(model, now))
     return sorted(ordered, key=lambda member: not planned_absence(model, member, now))
 
 
-def _updating(model: Model, now: float) -> Progress | None:
-    """A rollout, including the pauses between its steps, or the restart of one member."""
-    rollout, active = model.record.rollout, updating_now(model, now)
+def _rollout_progress(model: Model, now: float) -> Progress | None:
+    """Return the progress of a rollout, also between its steps, or of a single restart."""
+    rollout, active = model.record.rollout, restarting_members(model, now)
     if rollout is None or rollout.stopped:
-        return _restart(active[0]) if active else None
-    left = outdated(model)
-    waiting = [m for m in voters(model.record) if m.name in left and m not in active]
+        return _restart_progress(active[0]) if active else None
+    outdated_names = outdated(model)
+    waiting = [m for m in voters(model.record) if m.name in outdated_names and m not in active]
     if not active and (rollout.paused or not waiting):
         return None
-    turns = [*active, *in_turn(waiting, assess(model, now))]
-    done = [m for m in _launched_by(rollout, model.record) if m not in turns]
-    return Progress(ROLLOUT, tuple(f"update {m.name}" for m in (*done, *turns)), len(done))
+    remaining = [*active, *in_turn(waiting, assess(model, now))]
+    done = [m for m in _relaunched_voters(rollout, model.record) if m not in remaining]
+    return Progress(ROLLOUT, tuple(f"update {m.name}" for m in (*done, *remaining)), len(done))
 
 
-def _restart(member: Member) -> Progress:
+def _restart_progress(member: Member) -> Progress:
+    """Return the progress of a member's planned restart."""
     steps = ("stop it", "start it with its data")
     return Progress(f"restarting {member.name}", steps, int(not member.renewal))
 
 
-def _launched_by(rollout: Rollout, record: Record) -> list[Member]:
+def _relaunched_voters(rollout: Rollout, record: Record) -> list[Member]:
+    """Return the voters whose current task was launched after the rollout began."""
     return [m for m in voters(record) if m.tasks and m.tasks[-1].launched_at >= rollout.began]
 
 
-def _reseed(model: Model, _now: float) -> Progress | None:
+def _reseed_progress(model: Model, _now: float) -> Progress | None:
+    """Return the progress of the reseed, or None if there is none."""
     reseed = model.record.reseed
     if reseed is None:
         return None
@@ -217,14 +243,15 @@ def _reseed(model: Model, _now: float) -> Progress | None:
         f"start a new cluster from {seed}",
         "add the other members",
     )
-    done = {ReseedStage.MEASURING: 0, ReseedStage.HOLDING: 1, ReseedStage.SEEDING: 3}
-    return Progress("reseeding", steps, done.get(reseed.stage, 2))
+    steps_done = {ReseedStage.MEASURING: 0, ReseedStage.HOLDING: 1, ReseedStage.SEEDING: 3}
+    return Progress("reseeding", steps, steps_done.get(reseed.stage, 2))
 
 
-def _restore(model: Model, _now: float) -> Progress | None:
-    restore = restore_under_way(model)
+def _restore_progress(model: Model, _now: float) -> Progress | None:
+    """Return the progress of the restore or rollback, or None if there is none."""
+    restore = active_restore(model)
     if restore is None:
-        return _rollback(model)
+        return _rollback_progress(model)
     if restore.stage is RestoreStage.ENDING:
         return Progress("abandoning a restore attempt", ("stop its task",), 0)
     stages = {
@@ -237,10 +264,13 @@ def _restore(model: Model, _now: float) -> Progress | None:
     return Progress("restoring a backup", steps, list(stages).index(restore.stage))
 
 
-def _rollback(model: Model) -> Progress | None:
-    """A living cluster is set back to a backup; first that is prepared."""
-    order, reseed = model.restore_prepared(), model.record.reseed
-    if order is None and not (reseed is not None and reseed.is_rollback):
+def _rollback_progress(model: Model) -> Progress | None:
+    """Return the progress of a restore over a running cluster, or None if there is none.
+
+    The first two steps only prepare the operator's request.  The others are saved as a reseed.
+    """
+    request, reseed = model.restore_prepared(), model.record.reseed
+    if request is None and not (reseed is not None and reseed.is_rollback):
         return None
     steps = (
         "check the backup",
@@ -252,14 +282,14 @@ def _rollback(model: Model) -> Progress | None:
     )
     if reseed is None or not reseed.is_rollback:
         return Progress(
-            "restoring a backup", steps, int(order is not None and order.point is not None)
+            "restoring a backup", steps, int(request is not None and request.point is not None)
         )
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
     stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
     return Progress("restoring a backup", steps, 2 + stages.index(stage))
 
 
-def _uninstall(model: Model, _now: float) -> Progress:
+def _uninstall_progress(model: Model, _now: float) -> Progress:
     steps = ["stop the tasks", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")
@@ -267,18 +297,12 @@ def _uninstall(model: Model, _now: float) -> Progress:
     return Progress("uninstalling", tuple(steps), done)
 
 
-_PHASES: Mapping[str, Callable[[Model, float], Progress | None]] = {
-    "bootstrapping": _bootstrap,
-    "healthy": _membership,
-    "degraded": _membership,
-    "reconfiguring": _membership,
-    "reseeding": _reseed,
-    "restoring": _restore,
-    "uninstalling": _uninstall,
+_PROGRESS_BY_PHASE: Mapping[str, Callable[[Model, float], Progress | None]] = {
+    "bootstrapping": _bootstrap_progress,
+    "healthy": _running_cluster_progress,
+    "degraded": _running_cluster_progress,
+    "reconfiguring": _running_cluster_progress,
+    "reseeding": _reseed_progress,
+    "restoring": _restore_progress,
+    "uninstalling": _uninstall_progress,
 }
-
-
-# Freeing space in etcd, as it is shown to people and their tools.
-
-
-# A rollout for people: how far it is, and what it would change.

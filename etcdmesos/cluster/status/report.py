@@ -1,7 +1,6 @@
-"""The model as operators and their tools see it: the bodies of /stats, /members and /healthz.
+"""Builds the bodies of /stats, /members and /healthz from the model.
 
-The fields of the original etcd-mesos come first, and their names never change.  Pure; reads the
-model, changes nothing.
+The fields of the original etcd-mesos come first, and their names never change.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from etcdmesos.cluster.status.closing import closure_stats
 from etcdmesos.cluster.status.corruption import comparison_stats
 from etcdmesos.cluster.status.defrag import defrag_stats
 from etcdmesos.cluster.status.findings import Finding, findings
-from etcdmesos.cluster.status.migration import outside
+from etcdmesos.cluster.status.migration import external_member_stats
 from etcdmesos.cluster.status.progress import progress_of
 from etcdmesos.cluster.status.restore import restore_stats
 from etcdmesos.cluster.status.why import reasons, standing_by, why
@@ -37,8 +36,8 @@ STANDBY = "standby"
 
 
 def stats(model: Model, now: float) -> dict[str, Any]:
-    """The body of GET /stats."""
-    state, record, told = assess(model, now), model.record, reasons(model, now)
+    """Return the body of GET /stats."""
+    state, record, phase_reasons = assess(model, now), model.record, reasons(model, now)
     running = [m for m in record.members if _task_state(model, m) is TaskState.RUNNING]
     return {
         "running_servers": len(running),
@@ -51,9 +50,9 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "holder": model.leadership.holder,
         "phase": model.phase,
         "phase_seconds": round(now - model.phase_since, 3),
-        "why": sentence(told),
-        "reason": str(told[0].code),
-        "reasons": [reason.to_json() for reason in told],
+        "why": sentence(phase_reasons),
+        "reason": str(phase_reasons[0].code),
+        "reasons": [reason.to_json() for reason in phase_reasons],
         "cluster_name": record.cluster_name,
         "cluster_size": record.target_size,
         "cluster_id": record.cluster_id,
@@ -63,7 +62,9 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "master": model.mesos.master,
         "leader": _leader_name(record.members, state),
         "failure_tolerance": max(0, len(state.agreeing) - quorum(state.voters)),
-        "under_way": doing.to_json() if (doing := progress_of(model, now)) is not None else None,
+        "under_way": operation.to_json()
+        if (operation := progress_of(model, now)) is not None
+        else None,
         "highest_revision": highest_revision(model),
         **reseed.reseed_stats(model, now),
         **restore_stats(model),
@@ -72,48 +73,57 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "comparison": comparison_stats(model),
         "defrag": defrag_stats(model),
         "volumes": volumes(model, now),
-        "leftovers": leftovers.described(model),
-        "outside": outside(model),
+        "leftovers": leftovers.leftover_stats(model),
+        "outside": external_member_stats(model),
         "findings": [
             {
-                "name": f.kind.value,
-                "member": f.member,
-                "text": f.text,
-                "reason": str(f.reason.code),
+                "name": finding.kind.value,
+                "member": finding.member,
+                "text": finding.text,
+                "reason": str(finding.reason.code),
             }
-            for f in found(model, now)
+            for finding in found(model, now)
         ],
         "members": members(model, now),
     }
 
 
 def found(model: Model, now: float) -> list[Finding]:
-    """What is wrong, as far as this scheduler knows: a standby probes no members."""
+    """Return the cluster's findings.  A standby has none, because it does not probe the members."""
     return [] if role(model) == STANDBY else findings(model, assess(model, now), now)
 
 
 def members(model: Model, now: float) -> list[dict[str, Any]]:
-    """The body of GET /members: every member on record, but none being restored before it
-    serves."""
+    """Return the body of GET /members.
+
+    During a restore it lists the lost members, because the new member does not serve yet.
+    """
     state, record = assess(model, now), model.record
     return [
-        _member(model, member, state, now)
+        _member_json(model, member, state, now)
         for member in (record.members if active_restore(model) is None else record.lost_members)
     ]
 
 
 def volumes(model: Model, now: float) -> list[dict[str, Any]]:
-    """The persistent volumes of members and of former members."""
-    record, kept = model.record, kept_data_hosts(model)
-    found = [
-        (one.name, one.hostname, one.volume, "member is dead" if model.ended(one) else "in use")
-        for one in record.members
+    """Return the field `volumes` of /stats: the volumes of current and former members."""
+    record, kept_hosts = model.record, kept_data_hosts(model)
+    rows = [
+        (
+            member.name,
+            member.hostname,
+            member.volume,
+            "member is dead" if model.ended(member) else "in use",
+        )
+        for member in record.members
     ]
-    found += [(one.name, one.hostname, one.volume, "kept") for one in record.lost_members]
-    for left in record.volumes_left:
-        stays = left.member in kept and not gate.allows(model, DestroyVolume(left), now)
-        found.append(
-            (left.member, left.hostname, left.size, "kept" if stays else "to be destroyed")
+    rows += [
+        (member.name, member.hostname, member.volume, "kept") for member in record.lost_members
+    ]
+    for volume in record.volumes_left:
+        is_kept = volume.member in kept_hosts and not gate.allows(model, DestroyVolume(volume), now)
+        rows.append(
+            (volume.member, volume.hostname, volume.size, "kept" if is_kept else "to be destroyed")
         )
     return [
         {
@@ -123,41 +133,42 @@ def volumes(model: Model, now: float) -> list[dict[str, Any]]:
             "state": state,
             "until": leftovers.kept_until(model, name, now) if state == "kept" else "",
         }
-        for name, hostname, size, state in found
+        for name, hostname, size, state in rows
         if size
     ]
 
 
 def health(model: Model, now: float) -> tuple[bool, str]:
-    """Whether the *cluster* serves reads and writes, and one line that says how."""
+    """Return whether the cluster serves reads and writes, and a one-line explanation."""
     if role(model) == STANDBY:
         return False, f"not known to this scheduler: {standing_by(model)}"
     state = assess(model, now)
     if state.serving and state.alarms:
         return False, f"refuses writes, {model.phase}: {why(model, now)}"
     if state.healthy:
-        noted = "; ".join(f.text for f in findings(model, state, now))
-        counted = f"healthy: {len(state.agreeing)} of {state.voters} members"
-        return True, counted + (f", but {noted}" if noted else "")
+        problems = "; ".join(finding.text for finding in findings(model, state, now))
+        summary = f"healthy: {len(state.agreeing)} of {state.voters} members"
+        return True, summary + (f", but {problems}" if problems else "")
     if state.serving:
-        how = progress.planned_work(model, now) or why(model, now)
-        return True, f"serving, {model.phase}: {how}"
+        explanation = progress.planned_work(model, now) or why(model, now)
+        return True, f"serving, {model.phase}: {explanation}"
     return False, f"not serving, {model.phase}: {why(model, now)}"
 
 
 def role(model: Model) -> str:
-    """What this scheduler is to the cluster: leader, standby, or suspended in between."""
+    """Return "leader", "standby", or "suspended" if this scheduler's leadership is in doubt."""
     if model.leadership.held:
         return "leader"
     return "suspended" if model.leadership.epoch else STANDBY
 
 
-def _member(model: Model, member: Member, state: Assessment, now: float) -> dict[str, Any]:
+def _member_json(model: Model, member: Member, state: Assessment, now: float) -> dict[str, Any]:
+    """Describe one member for GET /members."""
     latest = model.view(member.name).latest
     if latest is not None and latest.cluster_id != model.record.cluster_id:
         latest = None  # from another cluster, or from a new one that is not announced yet
-    task = _task_state(model, member)
-    launched = member.tasks[-1].launched_at if member.tasks else 0.0
+    task_state = _task_state(model, member)
+    launched_at = member.tasks[-1].launched_at if member.tasks else 0.0
     return {
         "name": member.name,
         "host": member.host,
@@ -180,26 +191,28 @@ def _member(model: Model, member: Member, state: Assessment, now: float) -> dict
         "hostname": member.hostname,
         "version": member.etcd_version,
         "task": member.tasks[-1].id if member.tasks else "",
-        "taskState": task.value if task else "",
+        "taskState": task_state.value if task_state else "",
         "sandbox": member.sandbox,
         "revision": latest.revision if latest else None,
         "dbSize": latest.db_size if latest else None,
         "dbQuota": quota_of(member, model.settings),
-        "applyLag": _lag(latest) if latest and fresh_view(model, member, now) else None,
-        "launchedAt": iso(launched) if launched else "",
+        "applyLag": _apply_lag(latest) if latest and fresh_view(model, member, now) else None,
+        "launchedAt": iso(launched_at) if launched_at else "",
         "alarms": alarm_kinds(model, member, now),
     }
 
 
-def _lag(latest: MemberHealth) -> int:
-    """Entries that this member knows to be committed, but has not applied.
+def _apply_lag(latest: MemberHealth) -> int:
+    """Return how many entries the member knows to be committed but has not applied.
 
-    Only its own answer is used: the others answered at other moments, when more was committed.
+    Only the member's own response is used.  The others responded at other times, when more entries
+    may have been committed.
     """
     return max(0, latest.commit_index - latest.applied_index)
 
 
 def _task_state(model: Model, member: Member) -> TaskState | None:
+    """Return the state of the member's last task, or None if Mesos has not reported one."""
     status = model.tasks.get(member.tasks[-1].id) if member.tasks else None
     return status.state if status else None
 

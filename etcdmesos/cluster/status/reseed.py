@@ -1,4 +1,8 @@
-"""What people are told about a lost quorum, reseeds and restores."""
+"""Describes a loss of quorum and a reseed for the admin API and the history.
+
+A reseed starts a new cluster from the data of one surviving member, the seed.  A rollback of a
+running cluster to a backup goes through the same stages.  No code parses the texts.
+"""
 
 from __future__ import annotations
 
@@ -37,202 +41,231 @@ from etcdmesos.cluster.status.restore import (
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
-# What people are told about a lost quorum and reseeding: sentences, and a part of /stats.
-#
-# Nothing parses the sentences; nothing is decided here.
 
-
-def of_the_loss(model: Model, now: float) -> tuple[Reason, ...]:
-    """For how long quorum has been lost, and what is done about it; () while it is not."""
+def quorum_loss_reasons(model: Model, now: float) -> tuple[Reason, ...]:
+    """Return since when quorum is lost and what the reseed waits for, or () if it is not lost."""
     if model.quorum_watch is None:
         return ()
     verdict = gate.permit(model, BeginReseed(), now)
     soon = () if isinstance(verdict, Wait) else (Reason(Code.RESEEDING_SOON),)
     since = iso(model.unix_time(writes_stopped_at(model, now)))
-    lost = Reason(Code.QUORUM_LOST, since=since, seconds=_without_quorum(model, now))
+    lost = Reason(Code.QUORUM_LOST, since=since, seconds=_seconds_without_quorum(model, now))
     return (lost, *soon, *filter(None, [verdict.reason]))
 
 
-def _without_quorum(model: Model, now: float) -> float:
-    """Seconds since writes stopped, once the loss of quorum is confirmed; else 0."""
+def _seconds_without_quorum(model: Model, now: float) -> float:
+    """Return the seconds since writes stopped, or 0 unless the loss of quorum is confirmed."""
     return 0.0 if model.quorum_watch is None else round(now - writes_stopped_at(model, now), 3)
 
 
-def before_the_loss_is_reported(model: Model, now: float) -> Iterator[Reason]:
-    """What will happen next while too many members are silent, and Mesos calls them healthy."""
-    config = voters(model.record)
-    silent = [member for member in config if silent_for(model, member, now)]
+def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield that the scheduler waits for Mesos to report silent members as lost.
+
+    This applies while too many voters are silent for a quorum, but their tasks count as running.
+    """
+    all_voters = voters(model.record)
+    silent = [member for member in all_voters if silent_for(model, member, now)]
     running = _names(
         member
         for member in silent
         if any(status.state is TaskState.RUNNING for status in statuses(model, member))
     )
-    quorum = has_quorum(len(config) - len(silent), len(config))
-    if running and not quorum and model.quorum_watch is None and not unseen(model, now):
+    quorum_responds = has_quorum(len(all_voters) - len(silent), len(all_voters))
+    if running and not quorum_responds and model.quorum_watch is None and not unseen(model, now):
         yield Reason(Code.MESOS_TO_REPORT, members=running)
 
 
-def of_the_attempt(model: Model, now: float) -> tuple[Reason, ...]:
-    """What the attempt under way is waiting for."""
+def reseed_reasons(model: Model, now: float) -> tuple[Reason, ...]:
+    """Return what the reseed or rollback in progress is waiting for, or () if there is none."""
     reseed = model.record.reseed
     if reseed is None:
         return ()
     if reseed.stage is ReseedStage.RELEASING:
         abandoned = Reason(Code.RESEED_ABANDONED, said=reseed.why)
-        left = _names(not_released(model))
-        return (abandoned, Reason(Code.WAITING_FOR_RELEASE, members=left))
-    tried = (Reason(Code.SEED_FAILED, member=m, said=why) for m, why in reseed.failures.items())
-    begun = Reason(Code.RESEEDING, generation=reseed.generation, said=reseed.why)
+        unreleased = _names(not_released(model))
+        return (abandoned, Reason(Code.WAITING_FOR_RELEASE, members=unreleased))
+    seed_failures = (
+        Reason(Code.SEED_FAILED, member=name, said=failure)
+        for name, failure in reseed.failures.items()
+    )
+    headline = Reason(Code.RESEEDING, generation=reseed.generation, said=reseed.why)
     if reseed.living and reseed.point is not None:
-        begun = Reason(Code.SETTING_BACK, **restore_point_fields(reseed.point))
-    return (begun, *_STAGES[reseed.stage](model, reseed, now), *tried)
+        headline = Reason(Code.SETTING_BACK, **restore_point_fields(reseed.point))
+    return (headline, *_REASONS_BY_STAGE[reseed.stage](model, reseed, now), *seed_failures)
 
 
 def _names(members: Iterable[Member]) -> tuple[str, ...]:
     return tuple(member.name for member in members)
 
 
-def _measuring(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
-    left = _names(awaiting_snapshot(model))
-    yield Reason(Code.WAITING_FOR_SNAPSHOTS, members=left) if left else Reason(Code.HOLDING_SOON)
+def _measuring_reasons(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
+    """Yield which survivors have yet to report a snapshot of their data."""
+    pending = _names(awaiting_snapshot(model))
+    yield (
+        Reason(Code.WAITING_FOR_SNAPSHOTS, members=pending)
+        if pending
+        else Reason(Code.HOLDING_SOON)
+    )
 
 
-def _holding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
-    if left := _names(not_held(model)):
-        yield Reason(Code.WAITING_FOR_HOLD, members=left)
+def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
+    """Yield which members have yet to stop their etcd, or else what blocks the next stage."""
+    if pending := _names(not_held(model)):
+        yield Reason(Code.WAITING_FOR_HOLD, members=pending)
         return
-    due = next_in_hold(model, reseed, now)
-    verdict = due if isinstance(due, Wait) else gate.permit(model, StopOldCluster(), now)
+    next_action = next_in_hold(model, reseed, now)
+    verdict = (
+        next_action if isinstance(next_action, Wait) else gate.permit(model, StopOldCluster(), now)
+    )
     yield from filter(None, [verdict.reason])
 
 
-def _copying(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+def _copying_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+    """Yield what the seed waits for: the undo backup, a copy of its own data, or a backup."""
     if reseed.undo_pending:
         yield Reason(Code.BACKING_UP_FIRST)
         return
     if reseed.point is None:
         yield Reason(Code.WAITING_FOR_COPY, member=reseed.seed)
         return
-    about = {**restore_point_fields(reseed.point), "said": model.restoring.failure}
-    yield Reason(Code.WAITING_FOR_FETCH, member=reseed.seed, **about)
+    details = {**restore_point_fields(reseed.point), "said": model.restoring.failure}
+    yield Reason(Code.WAITING_FOR_FETCH, member=reseed.seed, **details)
 
 
-def _extending(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+def _extending_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+    """Yield that the seed's data is being extended with revisions from the change log."""
     search = change_log.last_search(model)
-    last = search.found.last if search is not None else ""
-    yield Reason(Code.WAITING_FOR_EXTENSION, member=reseed.seed, revision=last)
+    last_revision = search.found.last if search is not None else ""
+    yield Reason(Code.WAITING_FOR_EXTENSION, member=reseed.seed, revision=last_revision)
 
 
-def _seeding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
+def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
+    """Yield what the seed must still show before it counts as the new cluster."""
     seed = model.record.member(reseed.seed)
-    missing = unverified(model, seed) if seed is not None else None
+    failed_check = unverified(model, seed) if seed is not None else None
     yield Reason(Code.WAITING_FOR_SEED, member=reseed.seed)
-    if missing is not None:
-        yield missing
+    if failed_check is not None:
+        yield failed_check
     if seed is not None and overdue(model, seed, now):
-        yield from _kept(model, DiscardSeed(seed, model.reseeding.since), now)
+        yield from _discard_blockers(model, DiscardSeed(seed, model.reseeding.since), now)
     if not reseed.proven:
         yield Reason(Code.OLD_MEMBERS_MAY_SERVE)
 
 
-def _kept(model: Model, act: DiscardSeed, now: float) -> Iterator[Reason]:
+def _discard_blockers(model: Model, act: DiscardSeed, now: float) -> Iterator[Reason]:
+    """Yield why the gate does not allow the seed to be discarded, if it does not."""
     if (reason := gate.blocker(model, act, now)) is not None:
         yield reason
 
 
-_STAGES: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterator[Reason]]] = {
-    ReseedStage.MEASURING: _measuring,
-    ReseedStage.HOLDING: _holding,
-    ReseedStage.COPYING: _copying,
-    ReseedStage.EXTENDING: _extending,
-    ReseedStage.SEEDING: _seeding,
+_REASONS_BY_STAGE: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterator[Reason]]] = {
+    ReseedStage.MEASURING: _measuring_reasons,
+    ReseedStage.HOLDING: _holding_reasons,
+    ReseedStage.COPYING: _copying_reasons,
+    ReseedStage.EXTENDING: _extending_reasons,
+    ReseedStage.SEEDING: _seeding_reasons,
 }
 
 
-def of_a_reseeding(one: Reseeded) -> str:
-    """A successful reseed, and which writes may be missing."""
-    return f"{iso(one.at)}: {_reseed_action(one)}.  {_reseed_data(one)}"
+def of_a_reseeding(reseed: Reseeded) -> str:
+    """Describe a successful reseed, and which writes may be missing."""
+    return f"{iso(reseed.at)}: {_describe_reseed_action(reseed)}.  {_describe_reseed_data(reseed)}"
 
 
-def _reseed_action(one: Reseeded) -> str:
-    why = "at an operator's request" if one.by_operator else f"because {one.why}"
-    source = f"backup {one.backup} (newer than every survivor)" if one.backup else one.member
+def _describe_reseed_action(reseed: Reseeded) -> str:
+    """Say from which data the cluster was reseeded, and why."""
+    why = "at an operator's request" if reseed.by_operator else f"because {reseed.why}"
+    source = (
+        f"backup {reseed.backup} (newer than every survivor)" if reseed.backup else reseed.member
+    )
     return f"reseeded from {source} {why}"
 
 
-def _reseed_data(one: Reseeded) -> str:
-    said = []
-    if one.recovered:
-        source = "the backup and the change log" if one.backup else "the change log"
-        count = "1 more was" if one.recovered == 1 else f"{one.recovered} more were"
-        had = f"The best survivor had revision {one.survivor_revision}"
-        said.append(f"{had}, and {count} recovered from {source}.")
-    if one.log_fault:
-        said.append(f"Warning: {one.log_fault}.")
-    if one.highest_revision > one.revision:
-        said.append(f"The highest revision seen was {one.highest_revision}.")
+def _describe_reseed_data(reseed: Reseeded) -> str:
+    """Say which writes the reseed recovered, and which may be missing."""
+    sentences = []
+    if reseed.recovered:
+        source = "the backup and the change log" if reseed.backup else "the change log"
+        count = "1 more was" if reseed.recovered == 1 else f"{reseed.recovered} more were"
+        survivor_text = f"The best survivor had revision {reseed.survivor_revision}"
+        sentences.append(f"{survivor_text}, and {count} recovered from {source}.")
+    if reseed.log_fault:
+        sentences.append(f"Warning: {reseed.log_fault}.")
+    if reseed.highest_revision > reseed.revision:
+        sentences.append(f"The highest revision seen was {reseed.highest_revision}.")
     else:
-        said.append("No lost writes were seen.")
-    said.append(f"Writes after revision {one.revision} may be missing.")
-    if not one.proven:
-        said.append("A second cluster may have served until its members were stopped.")
-    return "  ".join(said)
+        sentences.append("No lost writes were seen.")
+    sentences.append(f"Writes after revision {reseed.revision} may be missing.")
+    if not reseed.proven:
+        sentences.append("A second cluster may have served until its members were stopped.")
+    return "  ".join(sentences)
 
 
-def _reseeded(one: Reseeded) -> dict[str, Any]:
-    """The fields about the change log are left out where it played no part."""
-    told = {**asdict(one), "recovered": one.recovered}
-    unused = {name for name in ("survivor_revision", "recovered", "log_fault") if not told[name]}
-    told = {name: value for name, value in told.items() if name not in unused}
-    return {**told, "at": iso(one.at), "past": list(one.past), "text": of_a_reseeding(one)}
+def _reseed_json(reseed: Reseeded) -> dict[str, Any]:
+    """Describe a successful reseed for /stats.  Omit the change log's fields if empty."""
+    fields = {**asdict(reseed), "recovered": reseed.recovered}
+    unused = {name for name in ("survivor_revision", "recovered", "log_fault") if not fields[name]}
+    fields = {name: value for name, value in fields.items() if name not in unused}
+    return {
+        **fields,
+        "at": iso(reseed.at),
+        "past": list(reseed.past),
+        "text": of_a_reseeding(reseed),
+    }
 
 
-def reseed_news(before: Record, after: Record) -> Iterator[HistoryEntry]:
-    """The events about quorum and reseeding that a change of the record causes."""
-    had, has = not before.quorum_lost_at, not after.quorum_lost_at
-    about: dict[str, str | bool] = {} if had is has else {"quorum": has}
+def reseed_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
+    """Yield the history entries about quorum and reseeding for a change of the record."""
+    had_quorum, has_quorum_now = not before.quorum_lost_at, not after.quorum_lost_at
+    about: dict[str, str | bool] = (
+        {} if had_quorum is has_quorum_now else {"quorum": has_quorum_now}
+    )
     from_backup = after.reseed is not None and after.reseed.point is not None
     kind = HistoryKind.RESTORE if from_backup else HistoryKind.RESEED
-    for text in _reseed_steps(before, after):
+    for text in _reseed_change_texts(before, after):
         yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
-    for one in after.reseeds[-1:]:
-        if all(known.generation != one.generation for known in before.reseeds):
-            result = result_of(one)
+    for latest in after.reseeds[-1:]:
+        if all(known.generation != latest.generation for known in before.reseeds):
+            result = result_of(latest)
             yield evolve(result, about={**about, **result.about})
 
 
-def result_of(one: Reseeded | Restored) -> HistoryEntry:
-    """The event for a successful reseed or restore."""
-    if isinstance(one, Reseeded):
-        about = {"repair": _reseed_action(one), "data": _reseed_data(one)}
-        text = of_a_reseeding(one)
+def result_of(recovery: Reseeded | Restored) -> HistoryEntry:
+    """Return the history entry for a successful reseed or restore."""
+    if isinstance(recovery, Reseeded):
+        about = {
+            "repair": _describe_reseed_action(recovery),
+            "data": _describe_reseed_data(recovery),
+        }
+        text = of_a_reseeding(recovery)
         return HistoryEntry(kind=HistoryKind.RESEED, text=text, warning=True, about=about)
-    return restore_result(one)
+    return restore_result(recovery)
 
 
-def _reseed_steps(before: Record, after: Record) -> Iterator[str]:
+def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
+    """Yield a text if quorum is lost or back, a reseed begins or advances, or a seed fails."""
     if after.quorum_lost_at and not before.quorum_lost_at:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
         yield "quorum is back"
-    was, now = before.reseed, after.reseed
-    if now is not None and (was is None or was.generation < now.generation):
-        yield f"generation {now.generation}: {now.stage.value}, because {detailed_reason(now)}"
-    elif now is not None and was is not None and was.stage is not now.stage:
-        seed = f" from {now.seed}" if now.seed else ""
-        yield f"generation {now.generation}: {now.stage.value}{seed}"
-    for name, why in now.failures.items() if now is not None else ():
-        if was is None or was.failures.get(name) != why:
-            yield f"{name} {why}"
+    old, new = before.reseed, after.reseed
+    if new is not None and (old is None or old.generation < new.generation):
+        yield f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"
+    elif new is not None and old is not None and old.stage is not new.stage:
+        seed = f" from {new.seed}" if new.seed else ""
+        yield f"generation {new.generation}: {new.stage.value}{seed}"
+    for name, failure in new.failures.items() if new is not None else ():
+        if old is None or old.failures.get(name) != failure:
+            yield f"{name} {failure}"
 
 
 def reseed_stats(model: Model, now: float) -> dict[str, Any]:
-    """The part of /stats about a lost quorum and reseeding."""
+    """Return the fields of /stats about the loss of quorum and reseeds."""
     record = model.record
     reseed = record.reseed
     return {
         "quorum_lost_at": iso(record.quorum_lost_at) if record.quorum_lost_at else "",
-        "quorum_lost_seconds": _without_quorum(model, now),
+        "quorum_lost_seconds": _seconds_without_quorum(model, now),
         "reseed": None
         if reseed is None
         else {
@@ -245,15 +278,10 @@ def reseed_stats(model: Model, now: float) -> dict[str, Any]:
             "proven": reseed.proven,
             "failures": dict(reseed.failures),
         },
-        "reseeds": [_reseeded(one) for one in record.reseeds],
+        "reseeds": [_reseed_json(finished) for finished in record.reseeds],
         "kept": {
             member.name: list(report.kept)
             for member in record.members
             if (report := last_report(model, member)) is not None and report.kept
         },
     }
-
-
-# What people are told about restoring: sentences, and a part of /stats.
-#
-# Nothing parses the sentences; nothing is decided here.

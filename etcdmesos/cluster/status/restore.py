@@ -1,4 +1,7 @@
-"""TODO."""
+"""Describes restores and rollbacks for the admin API and the history.
+
+A rollback is a restore over a running cluster.  No code parses the texts.
+"""
 
 from __future__ import annotations
 
@@ -37,151 +40,178 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso, iso_ms
 
 
-def of_the_restore(model: Model, now: float) -> tuple[Reason, ...]:
-    """What the restore under way is waiting for."""
+def restore_reasons(model: Model, now: float) -> tuple[Reason, ...]:
+    """Return what the restore in progress is waiting for."""
     restore = model.record.restore
     assert restore is not None
-    begun = Reason(Code.RESTORING, source=str(restore.source), said=restore.why)
+    headline = Reason(Code.RESTORING, source=str(restore.source), said=restore.why)
     failed = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=restore.failure)
-    before = (failed,) if restore.failure else ()
-    return (begun, *_RESTORE_STAGES[restore.stage](model, restore, now), *before)
+    previous_failure = (failed,) if restore.failure else ()
+    return (headline, *_REASONS_BY_STAGE[restore.stage](model, restore, now), *previous_failure)
 
 
 def of_the_failure(model: Model) -> Reason | None:
-    """Why a restore was given up; None when it was not."""
+    """Return why the restore was abandoned, or None if it was not."""
     restore = model.record.restore
     if restore is None or restore.stage is not RestoreStage.FAILED:
         return None
     return Reason(Code.RESTORE_GIVEN_UP, source=str(restore.source), said=restore.failure)
 
 
-def _choosing(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    left = model.restoring.again_at - now
+def _choosing_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
+    """Yield why no backup is chosen yet: a blocker, a retry delay, or a running check."""
+    backoff_seconds = model.restoring.again_at - now
     if (reason := restore_blocker(model)) is not None:
         yield reason
-    elif left > 0 and not awaits_answer(model):
-        yield Reason(Code.RESTORE_BACKOFF, left=left, attempt=restore.attempts + 1)
+    elif backoff_seconds > 0 and not awaits_answer(model):
+        yield Reason(Code.RESTORE_BACKOFF, left=backoff_seconds, attempt=restore.attempts + 1)
     else:
         yield Reason(Code.CHECKING_BACKUP)
 
 
-def _point(restore: Restore) -> dict[str, str | int]:
-    """What is restored."""
+def _chosen_point_fields(restore: Restore) -> dict[str, str | int]:
+    """Return the backup and revision that the restore has chosen, or {} until then."""
     return {} if restore.point is None else restore_point_fields(restore.point)
 
 
 def restore_point_fields(point: RestorePoint) -> dict[str, str | int]:
+    """Return the backup and the revision of a restore point, as details for a `Reason`."""
     return {"backup": point.name, "revision": point.revision}
 
 
-def before_rollback(model: Model, now: float) -> Iterator[Reason]:
-    """What an order to set a living cluster back is waiting for."""
-    order = model.restore_prepared()
-    if order is None:
+def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield what the operator's request for a rollback waits for before the rollback begins."""
+    request = model.restore_prepared()
+    if request is None:
         return
-    yield Reason(Code.SET_BACK_SOON, source=str(order.source))
-    if order.point is None:
+    yield Reason(Code.SET_BACK_SOON, source=str(request.source))
+    if request.point is None:
         yield Reason(Code.CHECKING_BACKUP)
     else:
         yield from filter(None, [gate.blocker(model, RestoreOverLiving(), now)])
 
 
-def _launching(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    yield Reason(Code.BACKUP_SOUND, **_point(restore))
-    agents = tally(excluded(model, 1, now))
+def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
+    """Yield that the backup has passed its check, and why its member is not launched yet."""
+    yield Reason(Code.BACKUP_SOUND, **_chosen_point_fields(restore))
+    excluded_agents = tally(excluded(model, 1, now))
     yield (
         restore_blocker(model)
         or new_cluster_blocker(model)
         or unchecked_flag_blocker(model)
-        or Reason(Code.WAITING_FOR_ROOM, excluded=agents)
+        or Reason(Code.WAITING_FOR_ROOM, excluded=excluded_agents)
     )
 
 
-def _fetching(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
-    said = model.restoring.failure
-    yield Reason(Code.WAITING_FOR_FETCH, member=_name(model), said=said, **_point(restore))
+def _fetching_reasons(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
+    """Yield that the seed member is fetching the backup, with the last failure if there is one."""
+    failure = model.restoring.failure
+    yield Reason(
+        Code.WAITING_FOR_FETCH,
+        member=_seed_name(model),
+        said=failure,
+        **_chosen_point_fields(restore),
+    )
 
 
-def _seeding_a_backup(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    yield Reason(Code.WAITING_FOR_RESTORED, member=_name(model), **_point(restore))
+def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
+    """Yield what the restored member must still show, and what keeps it from being discarded."""
+    yield Reason(
+        Code.WAITING_FOR_RESTORED, member=_seed_name(model), **_chosen_point_fields(restore)
+    )
     seed = model.record.members[0]
-    if (missing := unverified(model, seed)) is not None:
-        yield missing
+    if (failed_check := unverified(model, seed)) is not None:
+        yield failed_check
         if blocker := gate.blocker(model, DiscardSeed(seed, model.restoring.since), now):
             yield blocker
 
 
-def _ending(model: Model, _restore: Restore, _now: float) -> Iterator[Reason]:
-    yield Reason(Code.WAITING_FOR_END, members=(_name(model),))
+def _ending_reasons(model: Model, _restore: Restore, _now: float) -> Iterator[Reason]:
+    """Yield that the task of an abandoned attempt has yet to exit."""
+    yield Reason(Code.WAITING_FOR_END, members=(_seed_name(model),))
 
 
-def _name(model: Model) -> str:
+def _seed_name(model: Model) -> str:
+    """Return the name of the member that restores the backup, or "a member" if there is none."""
     return model.record.members[0].name if model.record.members else "a member"
 
 
-_RESTORE_STAGES: Mapping[RestoreStage, Callable[[Model, Restore, float], Iterable[Reason]]] = {
-    RestoreStage.CHOOSING: _choosing,
-    RestoreStage.LAUNCHING: _launching,
-    RestoreStage.FETCHING: _fetching,
-    RestoreStage.SEEDING: _seeding_a_backup,
-    RestoreStage.ENDING: _ending,
+_REASONS_BY_STAGE: Mapping[RestoreStage, Callable[[Model, Restore, float], Iterable[Reason]]] = {
+    RestoreStage.CHOOSING: _choosing_reasons,
+    RestoreStage.LAUNCHING: _launching_reasons,
+    RestoreStage.FETCHING: _fetching_reasons,
+    RestoreStage.SEEDING: _seeding_reasons,
+    RestoreStage.ENDING: _ending_reasons,
     RestoreStage.FAILED: lambda *_: (),
 }
 
 
-def of_a_restore(one: Restored) -> str:
-    """A successful restore, and which writes are missing."""
-    return f"{iso(one.at)}: {_restore_action(one)}.  {_restore_data(one)}"
+def of_a_restore(restore: Restored) -> str:
+    """Describe a successful restore, and which writes are missing."""
+    return (
+        f"{iso(restore.at)}: {_describe_restore_action(restore)}.  "
+        f"{_describe_restore_data(restore)}"
+    )
 
 
-def _restore_action(one: Restored) -> str:
-    what = f"from {one.source} of {iso(one.taken_at)}"
-    if one.details.point_in_time:
-        what = f"to revision {one.revision} as of {iso(one.taken_at)}, from {one.source}"
-    by = "at an operator's request" if one.by_operator else f"because {one.why}"
-    return f"restored {what}, {by}"
-
-
-def _restore_data(one: Restored) -> str:
-    caveat, skipped = _caveats(one.details), _skipped(one.details)
-    missing = f"Writes after revision {one.revision} are missing."
-    if one.former == CLOSED:
-        missing = (
-            f"It has every write of the old cluster, which was closed at revision {one.revision}."
+def _describe_restore_action(restore: Restored) -> str:
+    """Say from which backup the cluster was restored, and why."""
+    origin = f"from {restore.source} of {iso(restore.taken_at)}"
+    if restore.details.point_in_time:
+        origin = (
+            f"to revision {restore.revision} as of {iso(restore.taken_at)}, from {restore.source}"
         )
-    elif one.former == NOT_CLOSED:
+    cause = "at an operator's request" if restore.by_operator else f"because {restore.why}"
+    return f"restored {origin}, {cause}"
+
+
+def _describe_restore_data(restore: Restored) -> str:
+    """Say which writes the restored cluster lacks, with warnings and how to undo it."""
+    caveat, skipped = _describe_caveats(restore.details), _describe_skipped_backups(restore.details)
+    missing = f"Writes after revision {restore.revision} are missing."
+    if restore.former == CLOSED:
+        missing = (
+            "It has every write of the old cluster, which was closed at revision "
+            f"{restore.revision}."
+        )
+    elif restore.former == NOT_CLOSED:
         missing += "  The old cluster may still be taking writes: make sure that it is down."
-    said = (
+    sentences = (
         missing,
-        f"The highest revision seen was {one.highest_revision}." if one.highest_revision else "",
-        "" if one.bump else "Clients may see some revisions twice.",
-        f"To undo this, run `restore {one.before} -at=end -over-living`." if one.before else "",
+        f"The highest revision seen was {restore.highest_revision}."
+        if restore.highest_revision
+        else "",
+        "" if restore.bump else "Clients may see some revisions twice.",
+        f"To undo this, run `restore {restore.before} -at=end -over-living`."
+        if restore.before
+        else "",
         f"Warning: {caveat}." if caveat else "",
         f"Skipped: {skipped}." if skipped else "",
     )
-    return "  ".join(filter(None, said))
+    return "  ".join(filter(None, sentences))
 
 
-def places(members: tuple[Member, ...]) -> str:
-    """Where the data of `members` lies until it is deleted."""
+def _data_locations(members: tuple[Member, ...]) -> str:
+    """List the sandboxes that have the data of `members` until Mesos deletes them."""
     return "; ".join(left_behind(members))
 
 
 def to_copy(members: tuple[Member, ...]) -> tuple[Reason, ...]:
-    """That the data of dead `members` will be deleted, and where it lies; () if there is none.
+    """Return a warning that says where the dead members' data is, or () if they have none.
 
-    The fuller an agent's disk, the sooner it deletes old sandboxes: within a minute, if need be.
+    The operator must copy it soon.  The fuller an agent's disk, the sooner the agent deletes old
+    sandboxes, possibly within a minute.
     """
-    where = places(members)
-    return (Reason(Code.DATA_LEFT_BEHIND, places=where),) if where else ()
+    locations = _data_locations(members)
+    return (Reason(Code.DATA_LEFT_BEHIND, places=locations),) if locations else ()
 
 
 def restore_stats(model: Model) -> dict[str, Any]:
-    """The part of /stats about restoring."""
+    """Return the fields of /stats about restores."""
     record = model.record
     restore = record.restore or record.deferred_restore
     return {
-        "restore": _rollback(model)
+        "restore": _rollback_json(model)
         if restore is None
         else {
             "source": str(restore.source),
@@ -191,18 +221,18 @@ def restore_stats(model: Model) -> dict[str, Any]:
             "by_operator": restore.by_operator,
             "backup": restore.point.name if restore.point else "",
             "revision": restore.point.revision if restore.point else None,
-            **_as_of(restore.point),
-            **_leases(restore.source),
+            **_as_of_fields(restore.point),
+            **_lease_fields(restore.source),
             "generation": restore.generation,
             "attempts": restore.attempts,
             "failure": restore.failure,
             "refused": dict(restore.refused),
         },
-        "restores": [_restored(record, restored) for restored in record.restores],
+        "restores": [_restore_json(record, restored) for restored in record.restores],
     }
 
 
-def _restored(record: Record, restore: Restored) -> dict[str, Any]:
+def _restore_json(record: Record, restore: Restored) -> dict[str, Any]:
     """Describe a successful restore for the API, which shows its details as part of `why`."""
     omitted = ("details",) if restore.former else ("details", "former")
     return {
@@ -220,94 +250,115 @@ def detailed_reason(operation: Reseed | Restored) -> str:
     text, details = operation.why, operation.details
     if details.point_in_time:
         text += " (point in time)"
-    if caveats := _caveats(details):
+    if caveats := _describe_caveats(details):
         text += f"; warning: {caveats}"
     if details.skipped:
-        text += f"; skipped: {_skipped(details)}"
+        text += f"; skipped: {_describe_skipped_backups(details)}"
     return text
 
 
-def _caveats(details: RestoreDetails) -> str:
+def _describe_caveats(details: RestoreDetails) -> str:
+    """Say how the restored data differs from the original, or return ""."""
     leases = "leases and their keys were left out" if details.without_leased else ""
     return "; ".join(filter(None, [details.caveat, leases]))
 
 
-def _skipped(details: RestoreDetails) -> str:
+def _describe_skipped_backups(details: RestoreDetails) -> str:
+    """List the backups that the restore skipped, each with the reason."""
     return "; ".join(f"{backup.name} {backup.reason}" for backup in details.skipped)
 
 
-def _leases(restored: Source | RestorePoint) -> dict[str, Any]:
+def _lease_fields(restored: Source | RestorePoint) -> dict[str, Any]:
+    """Return the JSON field that says that leased keys are left out, or {} if they are kept."""
     return {"without_leased": True} if restored.without_leased else {}
 
 
-def _as_of(point: RestorePoint | None) -> dict[str, str]:
-    """When the cluster had the chosen revision, and how the result will differ from it."""
+def _as_of_fields(point: RestorePoint | None) -> dict[str, str]:
+    """Return JSON fields for when the cluster had the chosen revision, and for any caveat."""
     return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
 
 
-def _rollback(model: Model) -> dict[str, Any] | None:
-    """The same of a living cluster that is set back, or was not after all; None for neither."""
-    order, reseed = model.rollback, model.record.reseed
-    told = {"why": "the operator requested it", "by_operator": True}
+def _rollback_json(model: Model) -> dict[str, Any] | None:
+    """Return the field `restore` of /stats for a rollback, or None if there is none.
+
+    The rollback may be in progress as a reseed, or be a request that is pending or has failed.
+    """
+    request, reseed = model.rollback, model.record.reseed
+    operator_fields = {"why": "the operator requested it", "by_operator": True}
     if reseed is not None and reseed.is_rollback:
         point = reseed.point
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
         if reseed.undo_pending:
             stage = ReseedStage.HOLDING.value
-        known = {"backup": point.name, "revision": point.revision, "generation": reseed.generation}
-        known |= _as_of(point) | _leases(point)
-        return {"source": point.name, "stage": stage, "began": iso(reseed.began), **told, **known}
-    if order is None:
+        point_fields = {
+            "backup": point.name,
+            "revision": point.revision,
+            "generation": reseed.generation,
+        }
+        point_fields |= _as_of_fields(point) | _lease_fields(point)
+        return {
+            "source": point.name,
+            "stage": stage,
+            "began": iso(reseed.began),
+            **operator_fields,
+            **point_fields,
+        }
+    if request is None:
         return None
-    point = order.point
+    point = request.point
     stage = "choosing" if point is None else "saving"
-    known = {"backup": point.name, "revision": point.revision, **_as_of(point)} if point else {}
+    point_fields = (
+        {"backup": point.name, "revision": point.revision, **_as_of_fields(point)} if point else {}
+    )
     return {
-        "source": str(order.source),
-        "stage": "failed" if order.failure else stage,
-        "began": iso(model.unix_time(order.since)),
-        **told,
-        **known,
-        **_leases(order.source),
-        "failure": order.failure,
-        "refused": dict(order.refused),
+        "source": str(request.source),
+        "stage": "failed" if request.failure else stage,
+        "began": iso(model.unix_time(request.since)),
+        **operator_fields,
+        **point_fields,
+        **_lease_fields(request.source),
+        "failure": request.failure,
+        "refused": dict(request.refused),
     }
 
 
 def restore_result(restored: Restored) -> HistoryEntry:
     """Return the history entry for a successful restore."""
-    about = {"repair": _restore_action(restored), "data": _restore_data(restored)}
+    about = {"repair": _describe_restore_action(restored), "data": _describe_restore_data(restored)}
     text = of_a_restore(restored)
     warning = restored.former != CLOSED
     return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
 
 
-def restore_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """The events about restoring that a step causes."""
-    for text in _restore_steps(before, after):
+def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the history entries about restores for one step."""
+    for text in _restore_change_texts(before, after):
         yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True)
-    for one in after.record.restores[-1:]:
-        if all(known.generation != one.generation for known in before.record.restores):
-            yield restore_result(one)
+    for latest in after.record.restores[-1:]:
+        if all(known.generation != latest.generation for known in before.record.restores):
+            yield restore_result(latest)
 
 
-def _restore_steps(before: Model, after: Model) -> Iterator[str]:
-    order, former = after.rollback, before.rollback
-    if order is not None and order.failure and (former is None or not former.failure):
-        yield f"the cluster was not restored from {order.source}: {order.failure}"
+def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
+    """Yield a text if a restore fails, is dropped or advances, or if it rejects a backup."""
+    request, old_request = after.rollback, before.rollback
+    if request is not None and request.failure and (old_request is None or not old_request.failure):
+        yield f"the cluster was not restored from {request.source}: {request.failure}"
     if before.record is after.record:
         return
-    was, now = before.record.restore, after.record.restore
+    old, new = before.record.restore, after.record.restore
     deferred = before.record.deferred_restore
-    if deferred and not (now or after.record.deferred_restore) and reachable_members(after):
+    if deferred and not (new or after.record.deferred_restore) and reachable_members(after):
         yield f"the cluster was not restored from {deferred.source}: a member's data is back"
-    if now is not None and (was is None or was.stage is not now.stage):
-        why = f": {now.failure}" if now.stage in (RestoreStage.ENDING, RestoreStage.FAILED) else ""
-        what = f"{now.source}"
-        if now.point is not None and now.point.moment is not None:
-            what += f" (revision {now.point.revision}, from {now.point.name})"
-        yield f"{now.stage.value}, from {what}, because {now.why}{why}"
-    for name, reason in now.refused.items() if now is not None else ():
-        if was is None or name not in was.refused:
+    if new is not None and (old is None or old.stage is not new.stage):
+        failure = (
+            f": {new.failure}" if new.stage in (RestoreStage.ENDING, RestoreStage.FAILED) else ""
+        )
+        source = f"{new.source}"
+        if new.point is not None and new.point.moment is not None:
+            source += f" (revision {new.point.revision}, from {new.point.name})"
+        yield f"{new.stage.value}, from {source}, because {new.why}{failure}"
+    for name, reason in new.refused.items() if new is not None else ():
+        if old is None or name not in old.refused:
             yield f"{name} {reason}"

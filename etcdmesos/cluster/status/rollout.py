@@ -1,4 +1,4 @@
-"""TODO."""
+"""Explains what a rollout is waiting for."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from etcdmesos.cluster.state.model import Model
 
 
 def of_the_rollout(model: Model, now: float) -> Iterator[Reason]:
-    """What the rollout is waiting for, or why it has stopped."""
+    """Yield what the rollout is waiting for, or why it has stopped."""
     rollout = model.record.rollout
     if rollout is None or rollout.stopped == UNDONE:
         return
@@ -19,7 +19,7 @@ def of_the_rollout(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.ROLLOUT_STOPPED, said=rollout.stopped)
     elif rollout.paused:
         yield Reason(Code.ROLLOUT_PAUSED)
-    elif left := tuple(outdated(model)):
-        yield Reason(Code.ROLLING, members=left)
-        if (missing := missing_backup(model, now)) is not None:
-            yield missing
+    elif remaining := tuple(outdated(model)):
+        yield Reason(Code.ROLLING, members=remaining)
+        if (backup_blocker := missing_backup(model, now)) is not None:
+            yield backup_blocker

@@ -1,4 +1,4 @@
-"""The running schedulers, and how their settings differ from each other's and the cluster's."""
+"""Lists the running schedulers, and how their settings differ from the active scheduler's."""
 
 from __future__ import annotations
 
@@ -19,15 +19,18 @@ def scheduler_list(model: Model) -> list[dict[str, Any]]:
             "pid": scheduler.pid,
             "admin": scheduler.admin,
             "version": scheduler.version,
-            "active": place == 0,
-            "differences": list(_differences(scheduler, model.schedulers[0])),
+            "active": position == 0,
+            "differences": list(_setting_differences(scheduler, model.schedulers[0])),
         }
-        for place, scheduler in enumerate(model.schedulers)
+        for position, scheduler in enumerate(model.schedulers)
     ]
 
 
-def _differences(scheduler: Contender, active: Contender) -> Iterator[dict[str, str]]:
-    """A setting that only one of two versions has is no difference."""
+def _setting_differences(scheduler: Contender, active: Contender) -> Iterator[dict[str, str]]:
+    """Yield each setting in which `scheduler` differs from the active scheduler.
+
+    A setting that only one of their versions has does not count as a difference.
+    """
     for name, value in sorted(scheduler.settings.items()):
         expected = active.settings.get(name, value)
         if value == expected:

@@ -1,4 +1,4 @@
-"""The warnings that a member's database is close to its quota, or too large for a reseed."""
+"""Warns when a member's database is close to its quota, or too large for a reseed."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.model import Model
 
-_UNITS = ((86400, "days"), (3600, "hours"), (60, "minutes"))
+_TIME_UNITS = ((86400, "days"), (3600, "hours"), (60, "minutes"))
 
 
-def nearly_full(model: Model, state: Assessment, now: float) -> Iterator[tuple[str, Reason]]:
-    """Each member that is nearly full, with the warning.  The alarm NOSPACE replaces them all."""
-    if any(alarm.kind == NOSPACE for alarm in state.alarms):
+def quota_warnings(model: Model, health: Assessment, now: float) -> Iterator[tuple[str, Reason]]:
+    """Yield the name and a warning for each member whose database is close to its quota.
+
+    Yield nothing while there is a NOSPACE alarm, which has a finding of its own.
+    """
+    if any(alarm.kind == NOSPACE for alarm in health.alarms):
         return
     for space in spaces(model, now):
         if space.nearly_full:
@@ -27,13 +30,13 @@ def nearly_full(model: Model, state: Assessment, now: float) -> Iterator[tuple[s
                 quota=mebibytes(space.quota),
                 percent=100 * space.size // space.quota,
                 free=mebibytes(space.free),
-                outlook=(_outlook(space.seconds_left),),
+                outlook=(_growth_outlook(space.seconds_left),),
             )
             yield space.member, warning
 
 
-def no_room_to_reseed(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
-    """The first member whose disk is too small for a reseed, with the warning."""
+def reseed_space_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
+    """Yield the name and a warning for the first member whose disk is too small for a reseed."""
     members = {member.name: member for member in model.record.members}
     for space in spaces(model, now):
         disk = disk_of(model, members[space.member])
@@ -49,10 +52,15 @@ def no_room_to_reseed(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
             return
 
 
-def _outlook(seconds: float | None) -> Reason:
-    if seconds is None:
+def _growth_outlook(seconds_left: float | None) -> Reason:
+    """Say roughly when the database will be full.  None means that its growth is unknown."""
+    if seconds_left is None:
         return Reason(Code.GROWTH_UNKNOWN)
-    if math.isinf(seconds):
+    if math.isinf(seconds_left):
         return Reason(Code.NO_GROWTH)
-    rough = (f"about {seconds / unit:.0f} {name}" for unit, name in _UNITS if seconds >= 2 * unit)
-    return Reason(Code.FULL_SOON, left=next(rough, "less than 2 minutes"))
+    estimates = (
+        f"about {seconds_left / unit:.0f} {name}"
+        for unit, name in _TIME_UNITS
+        if seconds_left >= 2 * unit
+    )
+    return Reason(Code.FULL_SOON, left=next(estimates, "less than 2 minutes"))

@@ -1,4 +1,4 @@
-"""Why a member has not started yet: the best known cause, also between two attempts."""
+"""Explains why a member has not started yet, with the best known cause, also between attempts."""
 
 from __future__ import annotations
 
@@ -11,32 +11,37 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
-SLOW_START = 60.0
-"""Seconds after its launch from which a member that does not serve needs an explanation."""
+SLOW_START_SECONDS = 60.0
+"""A member that does not serve this long after its launch is reported as slow."""
 
 
-def not_started(model: Model, member: Member, status: TaskStatus | None, now: float) -> Reason:
-    """How far the start of `member` is, and what holds it up.  `status` is that of its task, which
-    is staging or starting; None if Mesos has not reported on it."""
-    said = status.complaint if status is not None else ""
-    causes = () if said else tuple(_causes(model, member, status, now))[:1]
-    about = {"because": causes} if causes else {}
+def not_started_reason(
+    model: Model, member: Member, status: TaskStatus | None, now: float
+) -> Reason:
+    """Return how far the member's start has got, and what delays it.
+
+    `status` belongs to the member's task, which is staging or starting.  It is None if Mesos has
+    not reported on the task.
+    """
+    complaint = status.complaint if status is not None else ""
+    causes = () if complaint else tuple(_delay_causes(model, member, status, now))[:1]
+    details = {"because": causes} if causes else {}
     if status is None:
-        return Reason(Code.MEMBER_NOT_REPORTED, member=member.name, **about)
+        return Reason(Code.MEMBER_NOT_REPORTED, member=member.name, **details)
     if status.state is TaskState.STAGING:
-        return Reason(Code.MEMBER_LAUNCHING, member=member.name, **about)
-    return Reason(Code.MEMBER_STARTING, member=member.name, said=said, **about)
+        return Reason(Code.MEMBER_LAUNCHING, member=member.name, **details)
+    return Reason(Code.MEMBER_STARTING, member=member.name, said=complaint, **details)
 
 
-def is_held_up(reason: Reason) -> bool:
-    """Whether a result of `not_started` names a cause."""
+def names_delay_cause(reason: Reason) -> bool:
+    """Return whether a result of `not_started_reason` names a cause for the delay."""
     return bool(reason.about.get("said") or reason.about.get("because"))
 
 
-def _causes(
+def _delay_causes(
     model: Model, member: Member, status: TaskStatus | None, now: float
 ) -> Iterator[Reason]:
-    """Possible causes, the most specific first."""
+    """Yield the possible causes of a member's slow start, the most specific first."""
     if not member.tasks or member.tasks[-1].id in model.mesos.unaccounted:
         return  # launched by an earlier scheduler, so it may be running
     for earlier in reversed(list(model.tasks.values())):
@@ -47,13 +52,13 @@ def _causes(
     if model.attempts.last_failure and model.attempts.failures and member.role is Role.LEARNER:
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.attempts.last_failure)
     launched_at = member.tasks[-1].launched_at
-    if launched_at and model.unix_time(now) - launched_at >= SLOW_START:
+    if launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS:
         registered = status is not None and status.state is TaskState.STARTING
         yield Reason(Code.ETCD_SLOW if registered else Code.EXECUTOR_SLOW, member=member.name)
 
 
-def more_memory(model: Model) -> Iterator[tuple[str, Reason]]:
-    """By name, the members that run with more memory than the flag gives, after a kill."""
+def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
+    """Yield the name and a warning for each member whose memory was raised after an OOM kill."""
     for member in model.record.members:
         raised = float(member.given.get(RAISED_MEMORY, 0))
         if raised > model.settings.memory:

@@ -1,4 +1,7 @@
-"""What is reported about the backups of an earlier cluster that was never uninstalled."""
+"""Reports the backups of an earlier cluster that was never uninstalled.
+
+A timeline is the series of backups of one cluster.  An uninstall marks it as ended.
+"""
 
 from __future__ import annotations
 
@@ -12,26 +15,30 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 
-def earlier_clusters(model: Model) -> Iterator[Reason]:
-    """That a bootstrap waits because of their backups, or that this cluster runs beside them."""
+def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
+    """Yield warnings about the backups of earlier clusters that were never uninstalled.
+
+    Before this cluster has served, such backups block its bootstrap.  Afterwards, each unrelated
+    timeline gets a warning.
+    """
     record = model.record
     if not record.served:
         yield from filter(None, [blocking_timelines(model)])
         return
-    own = origin_of(record.framework_id)
+    own_origin = origin_of(record.framework_id)
     bootstrapped = model.endings.looking_since is not None and not model.settings.origin_flag
     for backup in model.endings.unended:
         origins = (origin_in(backup.name), origin_in(backup.restored_from))
-        related = own in origins or origins[0] == origin_in(ancestor(record))
+        related = own_origin in origins or origins[0] == origin_in(ancestor(record))
         # Earlier versions wrote neither owners nor endings, so an upgrade would raise false alarms.
         relevant = backup.framework or bootstrapped
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 
 
-def timeline_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Warnings about earlier clusters, and the timelines that were ended."""
-    for reason in _warnings(before, after):
+def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield entries for new warnings about earlier clusters, and for timelines marked as ended."""
+    for reason in _new_warnings(before, after):
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=str(reason), warning=True, reason=code)
     for backup in after.endings.unended:
@@ -40,12 +47,20 @@ def timeline_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
             yield HistoryEntry(kind=HistoryKind.BACKUP, text=text)
 
 
-def _warnings(before: Model, after: Model) -> Iterator[Reason]:
+def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
+    """Yield the warnings about earlier clusters that first apply after this step.
+
+    One of them is that a bootstrap has begun although the backup target could not be read.
+    """
     if after.endings is before.endings and after.record is before.record:
         return
-    known = tuple(earlier_clusters(before))
-    yield from (reason for reason in earlier_clusters(after) if reason not in known)
+    old_warnings = tuple(earlier_cluster_warnings(before))
+    yield from (reason for reason in earlier_cluster_warnings(after) if reason not in old_warnings)
     launched = after.phase == "bootstrapping" and after.record.members and not before.record.members
-    begun = launched or (awaits_flag(before) and not awaits_flag(after))
-    if begun and after.endings.looking_since is not None and after.backups.catalogue is None:
+    bootstrap_began = launched or (awaits_flag(before) and not awaits_flag(after))
+    if (
+        bootstrap_began
+        and after.endings.looking_since is not None
+        and after.backups.catalogue is None
+    ):
         yield Reason(Code.TARGET_NOT_CHECKED, said=after.backups.failure)

@@ -1,7 +1,7 @@
-"""The bodies of /v1: what `report` says, with consistent field names.
+"""Builds the bodies of /v1, which have the contents of `report` with consistent field names.
 
-Points in time replace the durations of /stats: a body changes only when something happens, so that
-clients can follow it.  Pure; nothing is decided here.
+Points in time replace the durations of /stats.  A body therefore changes only when something
+happens, and clients can watch it for changes.
 """
 
 from __future__ import annotations
@@ -18,70 +18,76 @@ from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
-from etcdmesos.cluster.status.backups import listed, s3_server
+from etcdmesos.cluster.status.backups import listed, s3_settings
 from etcdmesos.cluster.status.forecast import forecast_stats
 from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
 from etcdmesos.version import VERSION
 
-_COUNTERS = {
+_COUNTER_NAMES = {
     "launched_servers": "launched",
     "failed_servers": "failed",
     "cluster_livelocks": "quorum_losses",
     "cluster_reseeds": "reseeds",
 }
-_NOT_SHOWN = ("running_servers", "healthy", "phase_seconds", "reason", "quorum_lost_seconds")
+"""The names that the counters of /stats have in /v1/status."""
+_REDUNDANT_FIELDS = ("running_servers", "healthy", "phase_seconds", "reason", "quorum_lost_seconds")
 """Fields of /stats that repeat what other fields of /v1/status say."""
-_NOT_OF_A_MEMBER = ("rpcPort", "clientPort", "httpPort", "type")
-"""Fields of the original etcd-mesos; the URLs contain the same."""
-_WORDS = re.compile("(?<=[a-z])(?=[A-Z])")
+_LEGACY_MEMBER_FIELDS = ("rpcPort", "clientPort", "httpPort", "type")
+"""/v1 omits these member fields of the original etcd-mesos.  The URLs contain the ports."""
+_CAMEL_CASE_BOUNDARY = re.compile("(?<=[a-z])(?=[A-Z])")
 
 
 def status(model: Model, now: float) -> dict[str, Any]:
-    """The body of GET /v1/status."""
-    told = report.stats(model, now)
-    counters = {name: told.pop(old) for old, name in _COUNTERS.items()}
-    serving = bool(told["healthy"])
-    for name in _NOT_SHOWN:
-        del told[name]
+    """Return the body of GET /v1/status."""
+    stats = report.stats(model, now)
+    counters = {name: stats.pop(old_name) for old_name, name in _COUNTER_NAMES.items()}
+    serving = bool(stats["healthy"])
+    for name in _REDUNDANT_FIELDS:
+        del stats[name]
     return {
         "verdict": verdict(model, now),
         "next": forecast_stats(model, now),
-        "data_loss": _data_loss(model),
-        "security": _security(model),
+        "data_loss": _data_loss_json(model),
+        "security": _security_json(model),
         "schedulers": scheduler_list(model),
-        "phase": told.pop("phase"),
-        "phase_since": _moment(model, model.phase_since),
-        "pause": _pause(model, now),
+        "phase": stats.pop("phase"),
+        "phase_since": _iso_time(model, model.phase_since),
+        "pause": _pause_json(model, now),
         "serving": serving,
-        **told,
+        **stats,
         "framework_name": model.settings.framework_name,
         "counters": counters,
-        "backups": _backups(model, told["backups"]),
-        "members": [_member(one) for one in told["members"]],
+        "backups": _convert_backup_stats(model, stats["backups"]),
+        "members": [_convert_member(member) for member in stats["members"]],
     }
 
 
-def _data_loss(model: Model) -> dict[str, str] | None:
+def _data_loss_json(model: Model) -> dict[str, str] | None:
+    """Describe the data losses that the operator has not acknowledged, or return None."""
     losses = unacknowledged(model.record)
     return {"at": losses[-1].about["at"], "text": sentence(losses)} if losses else None
 
 
-def _security(model: Model) -> dict[str, Any]:
-    """What the members enforce, which may differ from the scheduler's flags until a rollout."""
+def _security_json(model: Model) -> dict[str, Any]:
+    """Return whether the members enforce TLS and authentication.
+
+    This may differ from the scheduler's flags until a rollout.  `authentication` is None while it
+    is unknown.
+    """
     members = model.record.members
-    enforced = [m.scheme == "https" for m in members] or [model.settings.tls is not None]
-    offered = any(enforced) or any(member.certified for member in members)
+    requires_tls = [m.scheme == "https" for m in members] or [model.settings.tls is not None]
+    offers_tls = any(requires_tls) or any(member.certified for member in members)
     probed = model.progress.made_at is not None and model.membership.listing is not None
     return {
-        "tls": "on" if all(enforced) else "partial" if offered else "off",
+        "tls": "on" if all(requires_tls) else "partial" if offers_tls else "off",
         "authentication": auth_enabled(model) or (False if probed else None),
     }
 
 
-def _pause(model: Model, now: float) -> dict[str, Any] | None:
-    """The one that was asked for, also while it waits for what is under way."""
+def _pause_json(model: Model, now: float) -> dict[str, Any] | None:
+    """Describe the requested pause, even if it still waits for an operation to finish."""
     if (pause := model.pause(now)) is None:
         return None
     until = iso(pause.until) if pause.until else ""
@@ -89,73 +95,73 @@ def _pause(model: Model, now: float) -> dict[str, Any] | None:
 
 
 def members(model: Model, now: float) -> dict[str, Any]:
-    """The body of GET /v1/members."""
-    return {"members": [_member(one) for one in report.members(model, now)]}
+    """Return the body of GET /v1/members."""
+    return {"members": [_convert_member(member) for member in report.members(model, now)]}
 
 
 def findings(model: Model, now: float) -> dict[str, Any]:
-    """The body of GET /v1/findings."""
+    """Return the body of GET /v1/findings."""
     return {"findings": report.stats(model, now)["findings"]}
 
 
 def backups(model: Model, _now: float) -> dict[str, Any]:
-    """The body of GET /v1/backups."""
-    told = listed(model)
-    return {**told, "backups": [_backup(one) for one in told["backups"]]}
+    """Return the body of GET /v1/backups."""
+    body = listed(model)
+    return {**body, "backups": [_convert_backup(backup) for backup in body["backups"]]}
 
 
 def record(model: Model, _now: float) -> dict[str, Any]:
-    """The body of GET /v1/record."""
+    """Return the body of GET /v1/record."""
     return {"version": VERSION, "record": json.loads(encode(model.record))}
 
 
 def targets(model: Model, now: float) -> list[dict[str, Any]]:
-    """The body of GET /v1/targets: the members as Prometheus wants to be told of them."""
+    """Return the body of GET /v1/targets: the voters, for Prometheus' HTTP service discovery."""
     return [
         {
-            "targets": [_place(one["metricsURL"] or one["clientURL"])],
+            "targets": [_host_and_port(member["metricsURL"] or member["clientURL"])],
             "labels": {
-                "__scheme__": (one["metricsURL"] or one["clientURL"]).partition(":")[0],
+                "__scheme__": (member["metricsURL"] or member["clientURL"]).partition(":")[0],
                 "cluster": model.record.cluster_name,
-                "member": one["name"],
-                "hostname": one["hostname"],
+                "member": member["name"],
+                "hostname": member["hostname"],
             },
         }
-        for one in report.members(model, now)
-        if one["step"] == Step.VOTER.value
+        for member in report.members(model, now)
+        if member["step"] == Step.VOTER.value
     ]
 
 
-def _place(url: str) -> str:
-    """host:port of a member's URL."""
+def _host_and_port(url: str) -> str:
+    """Return a member's URL without its scheme."""
     return url.partition("://")[2]
 
 
-def _member(told: Mapping[str, Any]) -> dict[str, Any]:
+def _convert_member(member: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a member of /members for /v1: use snake_case names, and drop the legacy fields."""
     renamed = {"slaveID": "agent_id"}
     return {
-        renamed.get(name) or _WORDS.sub("_", name).lower(): value
-        for name, value in told.items()
-        if name not in _NOT_OF_A_MEMBER
+        renamed.get(name) or _CAMEL_CASE_BOUNDARY.sub("_", name).lower(): value
+        for name, value in member.items()
+        if name not in _LEGACY_MEMBER_FIELDS
     }
 
 
-def _backups(model: Model, told: Mapping[str, Any] | None) -> dict[str, Any] | None:
-    if told is None:
+def _convert_backup_stats(model: Model, stats: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    """Convert `backups` of /stats for /v1: use timestamps, and add the S3 settings."""
+    if stats is None:
         return None
-    rest = {name: value for name, value in told.items() if name != "next_in_seconds"}
-    newest = told["newest"] and _backup(told["newest"])
-    next_at = _moment(model, model.backups.due_at)
-    return {**rest, **s3_server(model), "newest": newest, "next_at": next_at}
+    unchanged = {name: value for name, value in stats.items() if name != "next_in_seconds"}
+    newest = stats["newest"] and _convert_backup(stats["newest"])
+    next_at = _iso_time(model, model.backups.due_at)
+    return {**unchanged, **s3_settings(model), "newest": newest, "next_at": next_at}
 
 
-def _backup(told: Mapping[str, Any]) -> dict[str, Any]:
-    return {**told, "taken_at": iso(told["taken_at"])}
+def _convert_backup(backup: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a backup for /v1, where `taken_at` is an ISO timestamp."""
+    return {**backup, "taken_at": iso(backup["taken_at"])}
 
 
-def _moment(model: Model, at: float) -> str:
-    """`at` is on the clock of the model."""
+def _iso_time(model: Model, at: float) -> str:
+    """Convert a time on the model's clock to an ISO timestamp."""
     return iso(model.settings.wall_clock + at)
-
-
-# Which sandbox has a member's logs.  Pure.

@@ -20,67 +20,71 @@ from etcdmesos.units import iso, iso_ms
 
 
 def verdict(model: Model, now: float) -> dict[str, Any]:
-    """The `verdict` of /v1/status."""
-    found = availability(model, now)
-    known = found.state is not State.UNKNOWN
+    """Return the field `verdict` of /v1/status."""
+    current = availability(model, now)
+    known = current.state is not State.UNKNOWN
     return {
-        "state": found.state.value,
-        "label": label_of(found.state.value),
-        "writable": found.writable,
-        "since": iso(model.settings.wall_clock + found.since) if known else "",
-        "text": _text(model, now),
+        "state": current.state.value,
+        "label": label_of(current.state.value),
+        "writable": current.writable,
+        "since": iso(model.settings.wall_clock + current.since) if known else "",
+        "text": _verdict_text(model, now),
     }
 
 
-def _text(model: Model, now: float) -> str:
-    found = availability(model, now)
-    if found.state is State.UNINSTALLED:
+def _verdict_text(model: Model, now: float) -> str:
+    """Return one sentence that says whether clients can write, and why."""
+    current = availability(model, now)
+    if current.state is State.UNINSTALLED:
         return "The scheduler no longer manages this cluster."
-    if found.writable is None and found.state is State.STARTING:
+    if current.writable is None and current.state is State.STARTING:
         return "The cluster is not ready for clients yet."
     answer = {True: "Clients can write", False: "Clients cannot write", None: "Cannot test writes"}
-    return f"{answer[found.writable]}: {_explanation(model, now)}."
+    return f"{answer[current.writable]}: {_verdict_explanation(model, now)}."
 
 
-def _explanation(model: Model, now: float) -> str:
-    found = availability(model, now)
-    if found.state is State.CLOSED:
+def _verdict_explanation(model: Model, now: float) -> str:
+    """Return the second half of the verdict, such as "2 of 3 members up"."""
+    current = availability(model, now)
+    if current.state is State.CLOSED:
         return "the cluster is read-only"
-    if found.state is State.DOWN and found.commits:
+    if current.state is State.DOWN and current.commits:
         alarms = sorted({alarm.kind for alarm in assess(model, now).alarms})
         return f"etcd has raised {' and '.join(alarms)}"
-    if found.state is State.DOWN:
+    if current.state is State.DOWN:
         return _why_down(model, now)
-    if not found.commits:
+    if not current.commits:
         return _why_unknown(model, now)
     if seed_serves(model, now):
         return "only the seed member is up"
     if disagree(model):
         return "the members' data differs"
-    config = voters(model.record)
-    up = sum(is_up(model, member, now) for member in config)
-    if found.state is State.AT_RISK:
-        size = max(len(config), model.record.target_size)
-        return f"{up} of {size} members up"
-    return "1 member up" if up == 1 else f"{up} members up"
+    all_voters = voters(model.record)
+    up_count = sum(is_up(model, member, now) for member in all_voters)
+    if current.state is State.AT_RISK:
+        size = max(len(all_voters), model.record.target_size)
+        return f"{up_count} of {size} members up"
+    return "1 member up" if up_count == 1 else f"{up_count} members up"
 
 
 def _why_down(model: Model, now: float) -> str:
-    config = voters(model.record)
+    """Return why the cluster commits no writes."""
+    all_voters = voters(model.record)
     if in_progress(model, Operation.RESTORE, now):
         return "a restore is in progress"
     if locked_out(model, now):
         return "the members' certificates have expired"
-    if all(model.ended(member) for member in config):
+    if all(model.ended(member) for member in all_voters):
         return "all members are dead"
     if in_progress(model, Operation.RESEED, now):
         return "a reseed is in progress"
-    if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in config):
+    if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in all_voters):
         return "no member answers"
     return "no quorum"
 
 
 def _why_unknown(model: Model, now: float) -> str:
+    """Return why the scheduler cannot tell whether the cluster commits writes."""
     if not model.leadership.held:
         return "this scheduler is not the active one"
     if not (model.store.loaded and model.record.served):
@@ -93,17 +97,17 @@ def _why_unknown(model: Model, now: float) -> str:
 
 
 def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
-    """An event for each new verdict.  Incidents and the timeline are made from these."""
-    found = after.availability
-    if found.state is before.availability.state:
+    """Yield an entry if the verdict has changed.  Incidents and the timeline use these."""
+    current = after.availability
+    if current.state is before.availability.state:
         return
     about: dict[str, str | bool] = {
-        "state": found.state.value,
-        "since": iso_ms(after.settings.wall_clock + found.since),
+        "state": current.state.value,
+        "since": iso_ms(after.settings.wall_clock + current.since),
     }
-    if found.writable is not None:
-        about["serving"] = found.commits
-    if warning := found.state in (State.AT_RISK, State.DOWN):
-        about["cause"] = cause(after, now) or _explanation(after, now)
-    text = f"{label_of(found.state.value)}.  {_text(after, now)}"
+    if current.writable is not None:
+        about["serving"] = current.commits
+    if warning := current.state in (State.AT_RISK, State.DOWN):
+        about["cause"] = cause(after, now) or _verdict_explanation(after, now)
+    text = f"{label_of(current.state.value)}.  {_verdict_text(after, now)}"
     yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)

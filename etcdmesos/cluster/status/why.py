@@ -1,7 +1,7 @@
-"""Why the cluster is in its phase, and what the scheduler is waiting for.
+"""Explains why the cluster is in its phase, and what the scheduler is waiting for.
 
-The reasons come from the code that decides; here they are only collected, in the order in which
-people should read them.
+The reasons come from the code that decides.  This module only collects them, in the order in which
+an operator should read them.
 """
 
 from __future__ import annotations
@@ -31,18 +31,22 @@ from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.status.backups import remedy
-from etcdmesos.cluster.status.certificates import expiry_recovery
-from etcdmesos.cluster.status.closing import of_the_closure
+from etcdmesos.cluster.status.backups import newest_backup_reason
+from etcdmesos.cluster.status.certificates import expiry_recovery_reason
+from etcdmesos.cluster.status.closing import closure_reason
 from etcdmesos.cluster.status.findings import FindingKind, findings
-from etcdmesos.cluster.status.ignored_flags import ignored_origins
-from etcdmesos.cluster.status.leftovers import of_the_room
-from etcdmesos.cluster.status.migration import of_the_adoption, of_the_move
-from etcdmesos.cluster.status.reseed import before_the_loss_is_reported, of_the_attempt, of_the_loss
+from etcdmesos.cluster.status.ignored_flags import ignored_origin_flags
+from etcdmesos.cluster.status.leftovers import kept_data_reasons
+from etcdmesos.cluster.status.migration import adoption_reasons, move_reasons
+from etcdmesos.cluster.status.reseed import (
+    quorum_loss_reasons,
+    reseed_reasons,
+    unreported_loss_reasons,
+)
 from etcdmesos.cluster.status.restore import (
-    before_rollback,
     of_the_failure,
-    of_the_restore,
+    pending_rollback_reasons,
+    restore_reasons,
     to_copy,
 )
 from etcdmesos.cluster.status.rollout import of_the_rollout
@@ -54,87 +58,96 @@ from etcdmesos.units import iso
 
 
 def why(model: Model, now: float) -> str:
-    """What `model` is waiting for at `now`, in one sentence."""
+    """Return what the scheduler is waiting for, as one sentence."""
     return sentence(reasons(model, now))
 
 
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
-    """The same for machines: first what the phase is about, then what is wrong or missing."""
-    of_the_phase = tuple(_REASONS[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
-    if (recovery := expiry_recovery(model, now)) is not None and recovery not in of_the_phase:
-        of_the_phase += (recovery,)
-    return (*of_the_phase, *of_the_room(model, now))
+    """Return the reasons for the current phase, followed by what is wrong or missing."""
+    phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
+    if (
+        recovery := expiry_recovery_reason(model, now)
+    ) is not None and recovery not in phase_reasons:
+        phase_reasons += (recovery,)
+    return (*phase_reasons, *kept_data_reasons(model, now))
 
 
 def standing_by(model: Model) -> str:
-    """Why this scheduler does not act; the cluster itself may be healthy."""
-    return sentence(_recovering(model, 0.0))
+    """Return why this scheduler does not act.  The cluster itself may be healthy."""
+    return sentence(_recovering_reasons(model, 0.0))
 
 
-def _recovering(model: Model, now: float) -> Iterator[Reason]:
+def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield why this scheduler is not ready to manage the cluster yet."""
     leadership, store = model.leadership, model.store
     if leadership.held and store.rebuilding:
         yield Reason(Code.REBUILDING_RECORD)
         yield rebuild_blocker(model, now)
         return
-    reason = readiness_blocker(model) or reconciliation_blocker(model)
-    if reason is not None:
-        yield reason
-    yield from _of_rooms(model)
+    blocker = readiness_blocker(model) or reconciliation_blocker(model)
+    if blocker is not None:
+        yield blocker
+    yield from _resource_shortage_reasons(model)
     if not (leadership.held or leadership.epoch) and store.reason:
         yield Reason(Code.RECORD_UNAVAILABLE, said=store.reason)
-    if reason is not None and reason.code is Code.FRAMEWORK_REMOVED:
+    if blocker is not None and blocker.code is Code.FRAMEWORK_REMOVED:
         yield from to_copy(model.record.members)
 
 
-def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
+def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield what the start of a new cluster is waiting for, or why its attempt is abandoned."""
     members = model.record.members
     if awaits_flag(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
         yield from filter(None, (of_the_failure(model), blocker))
     elif adopts(model):
-        yield from of_the_adoption(model)
-    elif (failed := of_the_failure(model)) is not None:
-        yield failed
+        yield from adoption_reasons(model)
+    elif (restore_failure := of_the_failure(model)) is not None:
+        yield restore_failure
     elif not members:
-        yield from _gathering(model, now)
+        yield from _bootstrap_wait_reasons(model, now)
     elif any(m.step is Step.REMOVING for m in members):
         yield Reason(Code.ATTEMPT_GIVEN_UP)
-        left = tuple(m.name for m in members if not model.ended(m))
-        yield Reason(Code.WAITING_FOR_END, members=left)
+        still_running = tuple(m.name for m in members if not model.ended(m))
+        yield Reason(Code.WAITING_FOR_END, members=still_running)
     elif (reason := hopeless(model, now)) is not None:
         yield Reason(Code.ATTEMPT_GIVEN_UP)
         yield reason
     else:
         yield Reason(Code.WAITING_FOR_MEMBERS)
-        yield from _apart(model, now)
-        yield from _found(model, assess(model, now), now)
+        yield from _unconnected_member_reasons(model, now)
+        yield from _finding_reasons(model, assess(model, now), now)
         if model.record.failed_attempts:
-            yield from _previous_attempt(model.bootstrap.last_failure)
+            yield from _previous_failure_reasons(model.bootstrap.last_failure)
 
 
-FOUND_WITHIN = 90.0
-"""Seconds after their launch: a minute to fetch the programs, and some elections."""
+FIRST_ELECTION_TIMEOUT = 90.0
+"""The seconds that new members get to elect a leader: a minute to fetch etcd, and some elections.
+"""
 
 
-def _apart(model: Model, now: float) -> Iterator[Reason]:
-    """Whether the members of a new cluster should have elected a leader by now."""
-    members = tuple(
+def _unconnected_member_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield a warning if a quorum of new members is running but is late in electing a leader.
+
+    The likely cause is that their ports are closed to each other.
+    """
+    starting = tuple(
         member.name
         for member in model.record.members
         if silent_for(model, member, now)
         and any(
-            one.state is TaskState.STARTING and one.healthy is not False
-            for one in statuses(model, member)
+            status.state is TaskState.STARTING and status.healthy is not False
+            for status in statuses(model, member)
         )
     )
-    late = now > model.attempt_since + FOUND_WITHIN
-    if late and len(members) > 1 and has_quorum(len(members), len(model.record.members)):
-        yield Reason(Code.MEMBERS_APART, members=members)
+    late = now > model.attempt_since + FIRST_ELECTION_TIMEOUT
+    if late and len(starting) > 1 and has_quorum(len(starting), len(model.record.members)):
+        yield Reason(Code.MEMBERS_APART, members=starting)
 
 
-def _gathering(model: Model, now: float) -> Iterator[Reason]:
-    if (reason := gate.blocker(model, BootstrapEmpty(), now)) is not None:
-        yield reason
+def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield why no bootstrap is launched yet: a blocker, a retry delay, or too few offers."""
+    if (blocker := gate.blocker(model, BootstrapEmpty(), now)) is not None:
+        yield blocker
         return
     if model.bootstrap.shortfalls and not model.offers:
         yield from model.bootstrap.last_failure
@@ -143,130 +156,155 @@ def _gathering(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.BOOTSTRAP_BACKOFF, attempt=model.record.failed_attempts + 1)
     else:
         size = model.record.target_size
-        placed, agents = offered.room(model, size, now), tally(offered.excluded(model, size, now))
-        yield Reason(Code.WAITING_FOR_OFFERS, placed=placed, size=size, excluded=agents)
-    yield from _previous_attempt(model.bootstrap.last_failure)
+        placed, excluded_agents = (
+            offered.room(model, size, now),
+            tally(offered.excluded(model, size, now)),
+        )
+        yield Reason(Code.WAITING_FOR_OFFERS, placed=placed, size=size, excluded=excluded_agents)
+    yield from _previous_failure_reasons(model.bootstrap.last_failure)
 
 
-def _previous_attempt(failure: tuple[Reason, ...]) -> Iterator[Reason]:
+def _previous_failure_reasons(failure: tuple[Reason, ...]) -> Iterator[Reason]:
+    """Yield why the previous attempt failed, if it did."""
     if failure:
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=failure)
 
 
-def _healthy(model: Model, now: float) -> Iterator[Reason]:
+def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield that all members are healthy, followed by any findings and pending changes."""
     yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
-    found, space = tuple(_found(model, assess(model, now), now)), doing(model)
-    if space is not None and all(reason.code is not Code.ALARM_NOSPACE for reason in found):
-        yield space  # the alarm's own text would say so
-    yield from found
-    yield from of_the_move(model)
-    yield from _wanted(model, now)
-    yield from _membership(model, now)
+    problems, defrag_step = tuple(_finding_reasons(model, assess(model, now), now)), doing(model)
+    if defrag_step is not None and all(
+        reason.code is not Code.ALARM_NOSPACE for reason in problems
+    ):
+        yield defrag_step  # with a NOSPACE alarm, the alarm's finding already names this step
+    yield from problems
+    yield from move_reasons(model)
+    yield from _requested_change_reasons(model, now)
+    yield from _membership_blockers(model, now)
 
 
-def _degraded(model: Model, now: float) -> Iterator[Reason]:
-    state, loss = assess(model, now), of_the_loss(model, now)
+def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield how many members serve, what is wrong, and what the repair is waiting for."""
+    health, loss = assess(model, now), quorum_loss_reasons(model, now)
     yield from loss[:1]
-    yield _counted(model, state, now)
-    found = (reason for reason in _found(model, state, now) if reason not in loss)
-    soon = () if state.serving else before_the_loss_is_reported(model, now)
-    more = (*of_the_move(model), *_wanted(model, now), *_membership(model, now))
-    waits = [*loss[1:], *_of_rooms(model), *strays_kept(model, now), *soon, *found, *more]
+    yield _serving_count_reason(model, health, now)
+    problems = (reason for reason in _finding_reasons(model, health, now) if reason not in loss)
+    unreported_loss = () if health.serving else unreported_loss_reasons(model, now)
+    pending_changes = (
+        *move_reasons(model),
+        *_requested_change_reasons(model, now),
+        *_membership_blockers(model, now),
+    )
+    waits = [
+        *loss[1:],
+        *_resource_shortage_reasons(model),
+        *strays_kept(model, now),
+        *unreported_loss,
+        *problems,
+        *pending_changes,
+    ]
     yield from waits or [Reason(Code.WAITING_FOR_STABLE_LEADER)]
 
 
-def _of_rooms(model: Model) -> Iterator[Reason]:
-    """Why members that ended are not restarted on their data."""
+def _resource_shortage_reasons(model: Model) -> Iterator[Reason]:
+    """Yield a reason for each dead member whose agent offers too little to restart it."""
     for member in model.record.members:
         if shortage := model.short_of.get(member.name):
-            about = {"member": member.name, "hostname": member.hostname, "lacking": shortage.text}
-            yield Reason(Code.TOO_LITTLE_OFFERED, **about)
+            details = {"member": member.name, "hostname": member.hostname, "lacking": shortage.text}
+            yield Reason(Code.TOO_LITTLE_OFFERED, **details)
 
 
-def _reconfiguring(model: Model, now: float) -> Iterator[Reason]:
-    state, change, said = assess(model, now), model.record.change, model.membership.failure
-    loss = of_the_loss(model, now)
+def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the membership change in progress, followed by pending changes and findings."""
+    health, change, failure = assess(model, now), model.record.change, model.membership.failure
+    loss = quorum_loss_reasons(model, now)
     yield from loss[:1]
     if change is not None:
         member_name = change.member or f"member {change.id}"
-        yield Reason(_CHANGES[change.kind], member=member_name, said=said)
+        yield Reason(_CHANGE_CODES[change.kind], member=member_name, said=failure)
     elif (joining := learner(model.record)) is not None:
-        yield Reason(Code.WAITING_FOR_LEARNER, member=joining.name, said=said)
-    yield _counted(model, state, now)
-    yield from of_the_move(model)
-    yield from _wanted(model, now)
-    yield from (*loss[1:], *_of_rooms(model))
-    yield from (reason for reason in _found(model, state, now) if reason not in loss)
+        yield Reason(Code.WAITING_FOR_LEARNER, member=joining.name, said=failure)
+    yield _serving_count_reason(model, health, now)
+    yield from move_reasons(model)
+    yield from _requested_change_reasons(model, now)
+    yield from (*loss[1:], *_resource_shortage_reasons(model))
+    yield from (reason for reason in _finding_reasons(model, health, now) if reason not in loss)
 
 
-def _wanted(model: Model, now: float) -> Iterator[Reason]:
-    """Changes that the operator asked for and that are not done yet."""
-    members, size = voters(model.record), model.record.target_size
+def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the requested changes that are not done yet, such as replacements and restarts."""
+    all_voters, target_size = voters(model.record), model.record.target_size
     yield from (
         why_it_leaves(model, member)
         for member in leaving(model.record)
-        if member.leaving != BY_MOVE  # which `of_the_move` has said
+        if member.leaving != BY_MOVE  # `move_reasons` reports those
     )
-    for member in members:
+    for member in all_voters:
         if member.renewal:
-            said = WHY.get(member.renewal, member.renewal)
-            yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=said)
+            cause = WHY.get(member.renewal, member.renewal)
+            yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=cause)
     yield from of_the_rollout(model, now)
-    yield from before_rollback(model, now)
-    if len(members) > size + bool(leaving(model.record)):
-        yield Reason(Code.MEMBERS_TOO_MANY, size=size)
+    yield from pending_rollback_reasons(model, now)
+    if len(all_voters) > target_size + bool(leaving(model.record)):
+        yield Reason(Code.MEMBERS_TOO_MANY, size=target_size)
 
 
-def _counted(model: Model, state: Assessment, now: float) -> Reason:
+def _serving_count_reason(model: Model, health: Assessment, now: float) -> Reason:
+    """Return how many members serve, or why the scheduler cannot tell."""
     if locked_out(model, now):
         return Reason(Code.CLIENTS_LOCKED_OUT)
-    if health_unknown(model, state, now):
+    if health_unknown(model, health, now):
         return Reason(Code.CHECKING_MEMBERS)
     wanted = model.record.target_size
-    about = {
-        "serving": len(state.agreeing),
-        "size": max(state.voters, wanted),
-        "voters": state.voters,
+    counts = {
+        "serving": len(health.agreeing),
+        "size": max(health.voters, wanted),
+        "voters": health.voters,
     }
-    if not state.serving:
+    if not health.serving:
         refusing = sum(refuses_status(model, member) for member in voters(model.record))
-        if refusing and has_quorum(len(state.agreeing) + refusing, state.voters):
-            return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=state.voters)
+        if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
+            return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
         hidden = unseen(model, now)
-        if hidden and has_quorum(len(state.agreeing) + len(hidden), state.voters):
+        if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
             return Reason(Code.MEMBERS_UNSEEN, members=hidden)
-        return Reason(Code.NOT_SERVING, **about)
-    if wanted > state.voters:  # that there are too many has a reason of its own
-        about["wanted"] = wanted
-    return Reason(Code.MEMBERS_MISSING, **about)
+        return Reason(Code.NOT_SERVING, **counts)
+    if wanted > health.voters:  # MEMBERS_TOO_MANY covers the opposite case
+        counts["wanted"] = wanted
+    return Reason(Code.MEMBERS_MISSING, **counts)
 
 
-def _found(model: Model, state: Assessment, now: float) -> Iterator[Reason]:
-    """The findings' reasons.  Members fill up together, so one warning of the quota is enough."""
-    found = findings(model, state, now)
-    repeated = [one for one in found if one.kind is FindingKind.NEAR_QUOTA][1:]
-    return (finding.reason for finding in found if finding not in repeated)
+def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[Reason]:
+    """Return the reasons of all findings, but only the first warning about the quota.
+
+    The members' databases fill up together, so one such warning is enough.
+    """
+    all_findings = findings(model, health, now)
+    repeated = [finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA][1:]
+    return (finding.reason for finding in all_findings if finding not in repeated)
 
 
-def _membership(model: Model, now: float) -> Iterator[Reason]:
-    """Why no change of membership starts."""
-    if (reason := blocked(model, now)) is not None:
-        yield reason
+def _membership_blockers(model: Model, now: float) -> Iterator[Reason]:
+    """Yield why a necessary membership change does not start, and etcd's last refusal."""
+    if (blocker := blocked(model, now)) is not None:
+        yield blocker
         if len(model.record.members) < model.record.target_size:
-            yield from _previous_attempt(model.attempts.last_failure)
+            yield from _previous_failure_reasons(model.attempts.last_failure)
     if model.membership.failure:
         yield Reason(Code.ETCD_REFUSED, said=model.membership.failure)
 
 
-_CHANGES = {
+_CHANGE_CODES = {
     ChangeKind.ADD: Code.ADDING_LEARNER,
     ChangeKind.PROMOTE: Code.PROMOTING_LEARNER,
     ChangeKind.REMOVE: Code.REMOVING_MEMBER,
 }
 
 
-def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
-    left = tuple(sorted(tasks_left(model)))
+def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
+    """Yield the current step of the uninstall, or its result, and the last failure."""
+    remaining_tasks = tuple(sorted(tasks_left(model)))
     if model.framework_is_over and model.settings.run_mode is RunMode.UNINSTALL:
         yield Reason(Code.DELETING_RECORD)
     elif model.framework_is_over:
@@ -275,9 +313,9 @@ def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
         yield from abandoned(record)
-        yield from ignored_origins(model)
-    elif left:
-        yield Reason(Code.UNINSTALLING, tasks=left)
+        yield from ignored_origin_flags(model)
+    elif remaining_tasks:
+        yield Reason(Code.UNINSTALLING, tasks=remaining_tasks)
     elif volumes := model.record.volumes_left:
         members = tuple(volume.member for volume in volumes)
         hosts = tuple(dict.fromkeys(volume.hostname for volume in volumes))
@@ -288,60 +326,67 @@ def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.operator_task.failure)
 
 
-def _paused(model: Model, now: float) -> Iterator[Reason]:
+def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the details of the pause, followed by the cluster's health."""
     if (pause := model.pause(now)) is not None:
         until = iso(pause.until) if pause.until else ""
         yield Reason(Code.PAUSED, since=iso(pause.since), until=until, said=pause.reason)
-    state = assess(model, now)
-    if state.healthy:
-        yield Reason(Code.ALL_MEMBERS_HEALTHY, size=state.voters)
+    health = assess(model, now)
+    if health.healthy:
+        yield Reason(Code.ALL_MEMBERS_HEALTHY, size=health.voters)
         return
-    yield _counted(model, state, now)
-    yield from _found(model, state, now)
+    yield _serving_count_reason(model, health, now)
+    yield from _finding_reasons(model, health, now)
 
 
-def _closed(model: Model, now: float) -> Iterator[Reason]:
-    state, closure = assess(model, now), of_the_closure(model, now)
+def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the stage of the closure, followed by anything that is wrong with the members."""
+    health, closure = assess(model, now), closure_reason(model, now)
     yield from filter(None, [closure])
-    if not state.healthy:
-        yield _counted(model, state, now)
-    yield from _of_rooms(model)
-    yield from (reason for reason in _found(model, state, now) if reason != closure)
+    if not health.healthy:
+        yield _serving_count_reason(model, health, now)
+    yield from _resource_shortage_reasons(model)
+    yield from (reason for reason in _finding_reasons(model, health, now) if reason != closure)
 
 
-def _lost(model: Model, now: float) -> Iterator[Reason]:
-    if (lacking := restart_blocker(model, now)) is not None:
-        yield lacking
+def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield why a cluster whose members are all dead is not back yet, and what data is left."""
+    if (cannot_restart := restart_blocker(model, now)) is not None:
+        yield cannot_restart
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
-        if blocker != remedy(model):
+        if blocker != newest_backup_reason(model):
             yield blocker
-        yield from _of_rooms(model)
+        yield from _resource_shortage_reasons(model)
     yield from strays_kept(model, now)
     yield from to_copy(model.record.members)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
-    yield from (reason for reason in (of_the_failure(model), remedy(model)) if reason is not None)
+    yield from (
+        reason
+        for reason in (of_the_failure(model), newest_backup_reason(model))
+        if reason is not None
+    )
 
 
-def _restoring(model: Model, now: float) -> tuple[Reason, ...]:
+def _restoring_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return what the restore waits for.  A rollback of a running cluster is saved as a reseed."""
     if model.record.restore is None:
-        return of_the_attempt(model, now)
-    return of_the_restore(model, now)
+        return reseed_reasons(model, now)
+    return restore_reasons(model, now)
 
 
-_REASONS: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
-    "recovering": _recovering,
-    "bootstrapping": _bootstrapping,
-    "healthy": _healthy,
-    "degraded": _degraded,
-    "reconfiguring": _reconfiguring,
-    "reseeding": of_the_attempt,
-    "restoring": _restoring,
-    "paused": _paused,
-    "closed": _closed,
-    "lost": _lost,
-    "uninstalling": _uninstalling,
+_REASONS_BY_PHASE: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
+    "recovering": _recovering_reasons,
+    "bootstrapping": _bootstrapping_reasons,
+    "healthy": _healthy_reasons,
+    "degraded": _degraded_reasons,
+    "reconfiguring": _reconfiguring_reasons,
+    "reseeding": reseed_reasons,
+    "restoring": _restoring_reasons,
+    "paused": _paused_reasons,
+    "closed": _closed_reasons,
+    "lost": _lost_reasons,
+    "uninstalling": _uninstalling_reasons,
 }
