@@ -24,7 +24,8 @@ from etcdmesos.cluster.status.change_log import change_log_stats, log_news
 
 def newest_backup_reason(model: Model) -> Reason | None:
     """Name the newest backup, or say why there is none.  Return None if backups are disabled."""
-    settings, newest = model.settings.backups, installation(model).newest
+    settings = model.settings.backups
+    newest = installation(model).newest
     if settings is None:
         return None
     if newest is None and model.backups.catalogue is None:
@@ -39,7 +40,8 @@ def newest_backup_reason(model: Model) -> Reason | None:
 
 def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
     """Return the field `backups` of /stats, or None if backups are disabled."""
-    settings, view = model.settings.backups, model.backups
+    settings = model.settings.backups
+    view = model.backups
     if settings is None:
         return None
     newest = installation(model).newest
@@ -61,9 +63,11 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 def listed(model: Model) -> dict[str, Any]:
     """Return the body of GET /backups: the backups in the last listing, newest first."""
-    settings, view = model.settings.backups, model.backups
+    settings = model.settings.backups
+    view = model.backups
     backups = view.catalogue.backups if view.catalogue else ()
-    all_timelines, windows = timelines(view.catalogue) if view.catalogue else (), restorable(model)
+    all_timelines = timelines(view.catalogue) if view.catalogue else ()
+    windows = restorable(model)
     return {
         "target": settings.target if settings else None,
         **s3_settings(model),
@@ -128,17 +132,15 @@ def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.flawless
-    old_view, view = before.backups, after.backups
+    old_view = before.backups
+    view = after.backups
     if old_view is view:
         return
     if view.taken > old_view.taken and view.last is not None:
         backup = view.last
         survivor_note = f", from {backup.member} without quorum" if backup.survivor else ""
-        yield (
-            f"{backup.name} is complete: {backup.size} bytes at revision {backup.revision}"
-            f"{survivor_note}",
-            False,
-        )
+        details = f"{backup.size} bytes at revision {backup.revision}{survivor_note}"
+        yield f"{backup.name} is complete: {details}", False
     if view.failed > old_view.failed:
         yield f"failed: {view.failure}", True
     deletion = before.under_way(DeleteBackup)

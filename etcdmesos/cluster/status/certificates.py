@@ -27,7 +27,8 @@ MEMBER_WARNING_LIFETIMES = 1 / 3
 
 def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
     """Yield what is wrong with the scheduler's CA, and with the certificates that members use."""
-    tls, unix_now = model.settings.tls, model.unix_time(now)
+    tls = model.settings.tls
+    unix_now = model.unix_time(now)
     if model.uncertified and (tls is None or unix_now < tls.until):
         yield Reason(Code.CERTIFICATE_REFUSED, said=model.uncertified)
     if tls is None:
@@ -54,7 +55,8 @@ def _member_expiries(
     These are a CA that expires before the scheduler's does, and the member's own certificate if it
     was not renewed.  The time is 0 if the member does not report which CA it has loaded.
     """
-    view, unix_now = certificate_view(model, member), model.unix_time(now)
+    view = certificate_view(model, member)
+    unix_now = model.unix_time(now)
     if view is None or expired_at(model, member, now) is not None:
         return
     if view.report is None:

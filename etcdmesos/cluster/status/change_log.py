@@ -19,7 +19,8 @@ MAX_LAG_INTERVALS = 3
 
 def unstored_seconds(model: Model, now: float) -> float:
     """Return how many seconds of recent writes the change log may lack, or 0 if it has all."""
-    follower, record = model.follower, model.record
+    follower = model.follower
+    record = model.record
     if not record.served:
         return 0.0
     revisions = [revision_of(model, member) for member in record.members]
@@ -31,7 +32,8 @@ def unstored_seconds(model: Model, now: float) -> float:
 
 def log_lag_warning(model: Model, now: float) -> Reason | None:
     """Return a warning if the change log stores writes too late, or None."""
-    interval, follower = model.settings.change_log, model.follower
+    interval = model.settings.change_log
+    follower = model.follower
     lag = unstored_seconds(model, now) if interval else 0.0
     if lag <= MAX_LAG_INTERVALS * interval:
         return None
@@ -60,7 +62,8 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 def log_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """Yield a history text for each change in the log's state, and whether it is a warning."""
-    old_follower, follower = before.follower, after.follower
+    old_follower = before.follower
+    follower = after.follower
     if follower.requested_at > old_follower.requested_at and follower.requests:
         has_gap = follower.tail is not None and follower.tail.stored > follower.end
         yield f"the change log needs a new backup, because {why_backup(follower)}", has_gap

@@ -41,7 +41,8 @@ def closure_reason(model: Model, now: float) -> Reason | None:
             if has_closing_alarm
             else None
         )
-    code, failure = _STAGE_CODES[closure.stage], _stage_failure(model, now)
+    code = _STAGE_CODES[closure.stage]
+    failure = _stage_failure(model, now)
     if closure.stage is ClosureStage.CLOSED:
         return Reason(code, revision=closure.revision, since=iso(closure.began), said=failure)
     if closure.stage is ClosureStage.STORING:
@@ -53,7 +54,9 @@ def closure_reason(model: Model, now: float) -> Reason | None:
 
 def _stage_failure(model: Model, now: float) -> str:
     """Return why the current stage of the closure makes no progress, or "" if nothing failed."""
-    closure, follower, health = model.record.closure, model.follower, assess(model, now)
+    closure = model.record.closure
+    follower = model.follower
+    health = assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
         quorum_lost = not health.serving and not health_unknown(model, health, now)
@@ -91,7 +94,8 @@ def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 def closure_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
     """Yield the history entries for a step that changed the closure."""
-    old_closure, closure = before.record.closure, after.record.closure
+    old_closure = before.record.closure
+    closure = after.record.closure
     if old_closure == closure or not (before.in_charge and after.in_charge):
         return
     if closure is None:

@@ -45,7 +45,8 @@ def comparison_stats(model: Model) -> dict[str, Any] | None:
     """Return the field `comparison` of /stats, or None if comparisons are disabled."""
     if not model.settings.compare_interval:
         return None
-    view, last = model.comparison, model.comparison.last
+    view = model.comparison
+    last = model.comparison.last
     return {
         "at": iso(model.unix_time(view.last_asked_at)) if last.conclusive else "",
         "revision": next((member_hash.revision for member_hash in last.hashes.values()), None),

@@ -43,7 +43,8 @@ def _result_json(result: Defragmented) -> dict[str, Any]:
 
 def _result_reason(result: Defragmented) -> Reason:
     """Report how much space a member's defragmentation freed, or that its database grew."""
-    before, after = mebibytes(result.before), mebibytes(result.after)
+    before = mebibytes(result.before)
+    after = mebibytes(result.after)
     if not result.freed and before != after:
         return Reason(Code.MEMBER_GREW, member=result.member, before=before, after=after)
     amounts = {"freed": mebibytes(result.freed), "before": before, "after": after}
@@ -52,7 +53,8 @@ def _result_reason(result: Defragmented) -> Reason:
 
 def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
     """Yield a reason for each change in the defragmentation, and whether it is a warning."""
-    old_run, run = before.defrag, after.defrag
+    old_run = before.defrag
+    run = after.defrag
     if run is None or run is old_run:
         return
     if old_run is None or old_run.began != run.began:

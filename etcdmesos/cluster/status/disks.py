@@ -33,5 +33,6 @@ def slow_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield a history entry if the step began to move leadership away from a slow disk."""
     if after.slow_leader_relieved_at != before.slow_leader_relieved_at:
         reason = Reason(Code.LEADER_DISK_SLOW, member=after.handover.member)
-        text, code = str(reason), str(reason.code)
+        text = str(reason)
+        code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.MEMBER, text=text, warning=True, reason=code)

@@ -214,7 +214,8 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
     for member in model.record.members:
         if member.role is not Role.LEARNER or not member.tasks:
             continue
-        finding, view = diagnose_member(model, member, now), model.view(member.name)
+        finding = diagnose_member(model, member, now)
+        view = model.view(member.name)
         responds = view.latest is not None and view.failing_since is None
         dead_or_unreachable = any(
             status.dead or status.out_of_reach for status in statuses(model, member)
@@ -226,8 +227,10 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
 
 def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     """Return the finding that explains why the member does not serve."""
-    name, view = member.name, model.view(member.name)
+    name = member.name
+    view = model.view(member.name)
     task_statuses = statuses(model, member)
+    # Use the newest task that is not dead, or else the newest task.
     status = next(
         (task for task in reversed(task_statuses) if not task.dead),
         task_statuses[-1] if task_statuses else None,
@@ -266,7 +269,9 @@ def _diagnose_responding_member(
     model: Model, member: Member, view: MemberView, now: float
 ) -> Finding:
     """Return why a member does not serve, although its probes have not failed."""
-    name, latest, own_cluster_id = member.name, view.latest, model.record.cluster_id
+    name = member.name
+    latest = view.latest
+    own_cluster_id = model.record.cluster_id
     if view.refusal:
         code = Code.MEMBER_DISTRUSTS if distrusts(view.refusal) else Code.MEMBER_REFUSES
         refuses = Reason(code, member=name, said=view.refusal)
@@ -366,7 +371,8 @@ def _access_findings(model: Model) -> Iterator[Finding]:
 
 def _member_list_findings(model: Model) -> Iterator[Finding]:
     """Yield a finding if the member list came from another cluster."""
-    listing, own_cluster_id = model.membership.listing, model.record.cluster_id
+    listing = model.membership.listing
+    own_cluster_id = model.record.cluster_id
     if listing is not None and own_cluster_id and listing.cluster_id != own_cluster_id:
         reason = Reason(Code.LIST_OF_OTHER_CLUSTER, cluster_id=listing.cluster_id)
         yield _finding(FindingKind.CLUSTER_ID_MISMATCH, reason)

@@ -151,7 +151,8 @@ def _replacement_forecast(model: Model, now: float) -> Forecast | None:
 
 def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecast:
     """Describe the operation's current step, followed by its blocker or by the next step."""
-    is_rollout, rollout = progress.what == ROLLOUT, model.record.rollout
+    is_rollout = progress.what == ROLLOUT
+    rollout = model.record.rollout
     if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
         return Forecast(str(progress), at)
     blocker = (

@@ -119,7 +119,8 @@ def _certificate_refusal_history(event: Event, before: Model) -> Iterator[Histor
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield a warning for volumes that were dropped because their agents were marked as gone."""
     for reason in gone_with_agents(before.record, after):
-        text, code = str(reason), str(reason.code)
+        text = str(reason)
+        code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, warning=True, reason=code)
 
 
@@ -130,7 +131,8 @@ def _backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 def _defrag_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     for reason, warning in defrag_changes(before, after):
-        text, code = sentence([reason]), str(reason.code)
+        text = sentence([reason])
+        code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
 
 
@@ -151,7 +153,8 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
     """Yield an entry if the cluster has entered another phase."""
     if after.phase == before.phase:
         return
-    phase_reasons, availability = reasons(after, now), after.availability
+    phase_reasons = reasons(after, now)
+    availability = after.availability
     text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or sentence(phase_reasons)}"
     about: dict[str, str | bool] = {"phase": after.phase}
     if availability.commits or availability.state is not State.UNKNOWN:
@@ -163,7 +166,8 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
 
 def _etcd_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield an entry if etcd has elected a new leader or has lost its leader."""
-    (old_term, old_leader), (term, leader) = _term_and_leader(before), _term_and_leader(after)
+    old_term, old_leader = _term_and_leader(before)
+    term, leader = _term_and_leader(after)
     # Terms start again after a reseed or a restore.
     if before.record.cluster_id != after.record.cluster_id:
         old_term = 0
@@ -239,7 +243,9 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
     # Skip those replies, which have no UUID, unless the task is alive.
     if not (is_own_task or status.uuid or status.state in ALIVE):
         return
-    health = "" if status.healthy is None else ", healthy" if status.healthy else ", unhealthy"
+    health = ""
+    if status.healthy is not None:
+        health = ", healthy" if status.healthy else ", unhealthy"
     message = f": {_single_line(status.message)}" if status.message else ""
     text = f"{status.task_id} is {status.state.value}{health}{message}"
     is_failing = status.over or status.out_of_reach or status.healthy is False
@@ -311,7 +317,8 @@ def _presumed_death_history(before: Member, after: Member) -> Iterator[HistoryEn
 
 def _membership_change_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
     """Yield entries for a membership change that has finished or stopped, and for a new one."""
-    old, new = before.change, after.change
+    old = before.change
+    new = after.change
     if (
         old
         and new

@@ -26,7 +26,8 @@ def ignored_flag_history(event: Event, before: Model, after: Model) -> Iterator[
 
 def ignored_origin_flags(model: Model) -> Iterator[Reason]:
     """Yield a warning if -adopt or -restore-from is ignored.  They apply only to a new cluster."""
-    record, settings = model.record, model.settings
+    record = model.record
+    settings = model.settings
     if not (blocker := _bootstrap_blocker(model)):
         return
     adopting = record.move is not None and not (record.moves_out or record.uninstalling)
@@ -39,7 +40,8 @@ def ignored_origin_flags(model: Model) -> Iterator[Reason]:
 
 def _bootstrap_blocker(model: Model) -> str:
     """Return why this scheduler will not start a new cluster, or "" if it will."""
-    record, run_mode = model.record, model.settings.run_mode
+    record = model.record
+    run_mode = model.settings.run_mode
     if run_mode is RunMode.UNINSTALL:
         return "-uninstall deletes it"
     if record.uninstalling:
@@ -53,7 +55,8 @@ def _bootstrap_blocker(model: Model) -> str:
 
 def deferred_tls_warnings(model: Model) -> Iterator[Reason]:
     """Yield a warning if new members cannot require TLS, because adopted members do not use it."""
-    record, settings = model.record, model.settings
+    record = model.record
+    settings = model.settings
     if not record.moves_out and launch_tls_mode(record, settings) != configured_tls_mode(settings):
         yield Reason(Code.TLS_NOT_ENFORCED)
 

@@ -110,7 +110,8 @@ def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
         return
     current_by_name = {new.name: new for new in after.record.leftovers}
     for old in before.leftovers:
-        new, name = current_by_name.get(old.name), old.name
+        new = current_by_name.get(old.name)
+        name = old.name
         if new is None:
             yield _leftover_entry(f"{name} is no longer kept{_drop_explanation(after, old)}")
             continue
@@ -173,7 +174,8 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
 
 def describe_kept_data(model: Model, name: str, now: float) -> str:
     """Describe which data of the former member is kept, on which host, and until when."""
-    host, leftover = kept_data_hosts(model)[name], model.record.leftover(name)
+    host = kept_data_hosts(model)[name]
+    leftover = model.record.leftover(name)
     storage = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
     return f"the {storage} of {name} on {host} is kept until {kept_until(model, name, now)}"
 

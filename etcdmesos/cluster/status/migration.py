@@ -37,7 +37,8 @@ def adoption_reasons(model: Model) -> Iterator[Reason]:
 def move_reasons(model: Model) -> Iterator[Reason]:
     """Yield what the move into or out of Mesos is waiting for."""
     record = model.record
-    move, external = record.move, external_members(record)
+    move = record.move
+    external = external_members(record)
     if move is None:
         return
     if move.stage is MoveStage.OUT:
@@ -79,12 +80,14 @@ def command_line(model: Model) -> str:
 
     Return "" if no external member waits to be started, or if etcd does not list it yet.
     """
-    member, listing = learner(model.record), model.membership.listing
+    member = learner(model.record)
+    listing = model.membership.listing
     if member is None or member.outside is None or member.step is not Step.LAUNCHING:
         return ""
     if listing is None or listing.entry(member.id) is None:
         return ""
-    address, client_port = _listen_address(member), member.peer_port - 1
+    address = _listen_address(member)
+    client_port = member.peer_port - 1
     options = {
         "name": member.name,
         "data-dir": f"{member.name}.etcd",

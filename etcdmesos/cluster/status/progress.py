@@ -54,12 +54,16 @@ class Progress:
 
     def to_json(self) -> dict[str, Any]:
         """Return the field `under_way` of /v1/status, with each step marked done, now or next."""
-        states = ("done", "now", "next")
         steps = [
-            {"text": text, "state": states[(index >= self.at) + (index > self.at)]}
+            {"text": text, "state": self._state_of_step(index)}
             for index, text in enumerate(self.steps)
         ]
         return {"what": self.what, "steps": steps}
+
+    def _state_of_step(self, index: int) -> str:
+        if index < self.at:
+            return "done"
+        return "now" if index == self.at else "next"
 
 
 def progress_of(model: Model, now: float) -> Progress | None:
@@ -81,7 +85,8 @@ def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
     """Return the progress of a bootstrap, or None while an earlier cluster's backups block it."""
     if model.record.unended_backups:
         return None
-    members, size = model.record.members, model.record.target_size
+    members = model.record.members
+    size = model.record.target_size
     if any(member.step is Step.REMOVING for member in members):
         return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), 0)
     launched = not any(member.step is Step.LAUNCHING for member in members)
@@ -90,13 +95,17 @@ def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
         "launch the members",
         "wait until they agree on a leader",
     )
-    return Progress("starting a new cluster", steps, 1 + launched if members else 0)
+    done = 0
+    if members:
+        done = 2 if launched else 1
+    return Progress("starting a new cluster", steps, done)
 
 
 def _running_cluster_progress(model: Model, now: float) -> Progress | None:
     """Return the progress of a membership change, or else of other work on a running cluster."""
     record = model.record
-    change, joining = record.change, learner(record)
+    change = record.change
+    joining = learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
         return Progress("removing an unknown member", (f"remove {change.id}",), 0)
     if (planned := _planned_change_progress(model, now)) is not None:
@@ -123,7 +132,8 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
 
     A planned replacement adds the new member before it removes the old one.
     """
-    record, joining = model.record, learner(model.record)
+    record = model.record
+    joining = learner(model.record)
     if (
         record.moves_out
         and not in_progress(model, Operation.MEMBERSHIP, now)
@@ -140,9 +150,9 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     if not others_alive or not record.served:
         return None
     has_extra_voter = len(voters(record)) > record.target_size
-    if (record.change is not None and record.change.planned) or (
-        has_extra_voter and joining is None
-    ):
+    removing_as_planned = record.change is not None and record.change.planned
+    if removing_as_planned or (has_extra_voter and joining is None):
+        # Only the removal is left.
         if not to_replace:
             return Progress("shrinking the cluster", (f"remove {being_removed or 'a member'}",), 0)
         external = external_members(record) if record.moves_out else ()
@@ -205,7 +215,8 @@ def restarting_members(model: Model, now: float) -> list[Member]:
 
 def _rollout_progress(model: Model, now: float) -> Progress | None:
     """Return the progress of a rollout, also between its steps, or of a single restart."""
-    rollout, active = model.record.rollout, restarting_members(model, now)
+    rollout = model.record.rollout
+    active = restarting_members(model, now)
     if rollout is None or rollout.stopped:
         return _restart_progress(active[0]) if active else None
     outdated_names = outdated(model)
@@ -269,7 +280,8 @@ def _rollback_progress(model: Model) -> Progress | None:
 
     The first two steps only prepare the operator's request.  The others are saved as a reseed.
     """
-    request, reseed = model.restore_prepared(), model.record.reseed
+    request = model.restore_prepared()
+    reseed = model.record.reseed
     if request is None and not (reseed is not None and reseed.is_rollback):
         return None
     steps = (
@@ -281,9 +293,9 @@ def _rollback_progress(model: Model) -> Progress | None:
         "add the other members",
     )
     if reseed is None or not reseed.is_rollback:
-        return Progress(
-            "restoring a backup", steps, int(request is not None and request.point is not None)
-        )
+        backup_checked = request is not None and request.point is not None
+        return Progress("restoring a backup", steps, int(backup_checked))
+    # These stages correspond to the steps that follow the first two.
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
     stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
     return Progress("restoring a backup", steps, 2 + stages.index(stage))
@@ -293,7 +305,12 @@ def _uninstall_progress(model: Model, _now: float) -> Progress:
     steps = ["stop the tasks", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")
-    done = 2 if model.framework_is_over else 0 if tasks_left(model) else 1
+    if model.framework_is_over:
+        done = 2
+    elif tasks_left(model):
+        done = 0
+    else:
+        done = 1
     return Progress("uninstalling", tuple(steps), done)
 
 

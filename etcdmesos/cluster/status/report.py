@@ -37,7 +37,9 @@ STANDBY = "standby"
 
 def stats(model: Model, now: float) -> dict[str, Any]:
     """Return the body of GET /stats."""
-    state, record, phase_reasons = assess(model, now), model.record, reasons(model, now)
+    state = assess(model, now)
+    record = model.record
+    phase_reasons = reasons(model, now)
     running = [m for m in record.members if _task_state(model, m) is TaskState.RUNNING]
     return {
         "running_servers": len(running),
@@ -98,7 +100,8 @@ def members(model: Model, now: float) -> list[dict[str, Any]]:
 
     During a restore it lists the lost members, because the new member does not serve yet.
     """
-    state, record = assess(model, now), model.record
+    state = assess(model, now)
+    record = model.record
     return [
         _member_json(model, member, state, now)
         for member in (record.members if active_restore(model) is None else record.lost_members)
@@ -107,7 +110,8 @@ def members(model: Model, now: float) -> list[dict[str, Any]]:
 
 def volumes(model: Model, now: float) -> list[dict[str, Any]]:
     """Return the field `volumes` of /stats: the volumes of current and former members."""
-    record, kept_hosts = model.record, kept_data_hosts(model)
+    record = model.record
+    kept_hosts = kept_data_hosts(model)
     rows = [
         (
             member.name,

@@ -216,7 +216,8 @@ def _reseed_json(reseed: Reseeded) -> dict[str, Any]:
 
 def reseed_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
     """Yield the history entries about quorum and reseeding for a change of the record."""
-    had_quorum, has_quorum_now = not before.quorum_lost_at, not after.quorum_lost_at
+    had_quorum = not before.quorum_lost_at
+    has_quorum_now = not after.quorum_lost_at
     about: dict[str, str | bool] = (
         {} if had_quorum is has_quorum_now else {"quorum": has_quorum_now}
     )
@@ -248,7 +249,8 @@ def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
         yield "quorum is back"
-    old, new = before.reseed, after.reseed
+    old = before.reseed
+    new = after.reseed
     if new is not None and (old is None or old.generation < new.generation):
         yield f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"
     elif new is not None and old is not None and old.stage is not new.stage:

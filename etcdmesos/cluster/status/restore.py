@@ -167,7 +167,8 @@ def _describe_restore_action(restore: Restored) -> str:
 
 def _describe_restore_data(restore: Restored) -> str:
     """Say which writes the restored cluster lacks, with warnings and how to undo it."""
-    caveat, skipped = _describe_caveats(restore.details), _describe_skipped_backups(restore.details)
+    caveat = _describe_caveats(restore.details)
+    skipped = _describe_skipped_backups(restore.details)
     missing = f"Writes after revision {restore.revision} are missing."
     if restore.former == CLOSED:
         missing = (
@@ -247,7 +248,8 @@ def _restore_json(record: Record, restore: Restored) -> dict[str, Any]:
 
 def detailed_reason(operation: Reseed | Restored) -> str:
     """Return the reason for `operation`, followed by the details of what it restores."""
-    text, details = operation.why, operation.details
+    text = operation.why
+    details = operation.details
     if details.point_in_time:
         text += " (point in time)"
     if caveats := _describe_caveats(details):
@@ -283,7 +285,8 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
 
     The rollback may be in progress as a reseed, or be a request that is pending or has failed.
     """
-    request, reseed = model.rollback, model.record.reseed
+    request = model.rollback
+    reseed = model.record.reseed
     operator_fields = {"why": "the operator requested it", "by_operator": True}
     if reseed is not None and reseed.is_rollback:
         point = reseed.point
@@ -342,12 +345,14 @@ def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
     """Yield a text if a restore fails, is dropped or advances, or if it rejects a backup."""
-    request, old_request = after.rollback, before.rollback
+    request = after.rollback
+    old_request = before.rollback
     if request is not None and request.failure and (old_request is None or not old_request.failure):
         yield f"the cluster was not restored from {request.source}: {request.failure}"
     if before.record is after.record:
         return
-    old, new = before.record.restore, after.record.restore
+    old = before.record.restore
+    new = after.record.restore
     deferred = before.record.deferred_restore
     if deferred and not (new or after.record.deferred_restore) and reachable_members(after):
         yield f"the cluster was not restored from {deferred.source}: a member's data is back"

@@ -48,7 +48,8 @@ def scheduler_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
     if after.record.protections is not before.record.protections or not before.in_charge:
         reason = weakened(after)
         if reason is not None and not (before.in_charge and reason == weakened(before)):
-            text, code = str(reason), str(reason.code)
+            text = str(reason)
+            code = str(reason.code)
             yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
     if after.schedulers is before.schedulers or not after.schedulers:
         return

@@ -28,8 +28,11 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
     own_origin = origin_of(record.framework_id)
     bootstrapped = model.endings.looking_since is not None and not model.settings.origin_flag
     for backup in model.endings.unended:
-        origins = (origin_in(backup.name), origin_in(backup.restored_from))
-        related = own_origin in origins or origins[0] == origin_in(ancestor(record))
+        # An origin identifies a framework.  A backup is related if it is this cluster's own, or if
+        # one of the two clusters was restored from the other.
+        origin = origin_in(backup.name)
+        restored_from = origin_in(backup.restored_from)
+        related = own_origin in (origin, restored_from) or origin == origin_in(ancestor(record))
         # Earlier versions wrote neither owners nor endings, so an upgrade would raise false alarms.
         relevant = backup.framework or bootstrapped
         if relevant and not related and not is_abandoned(model, backup.name):

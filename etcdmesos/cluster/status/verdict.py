@@ -107,7 +107,8 @@ def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
     }
     if current.writable is not None:
         about["serving"] = current.commits
-    if warning := current.state in (State.AT_RISK, State.DOWN):
+    warning = current.state in (State.AT_RISK, State.DOWN)
+    if warning:
         about["cause"] = cause(after, now) or _verdict_explanation(after, now)
     text = f"{label_of(current.state.value)}.  {_verdict_text(after, now)}"
     yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)

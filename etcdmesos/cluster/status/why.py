@@ -79,7 +79,8 @@ def standing_by(model: Model) -> str:
 
 def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield why this scheduler is not ready to manage the cluster yet."""
-    leadership, store = model.leadership, model.store
+    leadership = model.leadership
+    store = model.store
     if leadership.held and store.rebuilding:
         yield Reason(Code.REBUILDING_RECORD)
         yield rebuild_blocker(model, now)
@@ -156,10 +157,8 @@ def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.BOOTSTRAP_BACKOFF, attempt=model.record.failed_attempts + 1)
     else:
         size = model.record.target_size
-        placed, excluded_agents = (
-            offered.room(model, size, now),
-            tally(offered.excluded(model, size, now)),
-        )
+        placed = offered.room(model, size, now)
+        excluded_agents = tally(offered.excluded(model, size, now))
         yield Reason(Code.WAITING_FOR_OFFERS, placed=placed, size=size, excluded=excluded_agents)
     yield from _previous_failure_reasons(model.bootstrap.last_failure)
 
@@ -173,7 +172,8 @@ def _previous_failure_reasons(failure: tuple[Reason, ...]) -> Iterator[Reason]:
 def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield that all members are healthy, followed by any findings and pending changes."""
     yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
-    problems, defrag_step = tuple(_finding_reasons(model, assess(model, now), now)), doing(model)
+    problems = tuple(_finding_reasons(model, assess(model, now), now))
+    defrag_step = doing(model)
     if defrag_step is not None and all(
         reason.code is not Code.ALARM_NOSPACE for reason in problems
     ):
@@ -186,7 +186,8 @@ def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield how many members serve, what is wrong, and what the repair is waiting for."""
-    health, loss = assess(model, now), quorum_loss_reasons(model, now)
+    health = assess(model, now)
+    loss = quorum_loss_reasons(model, now)
     yield from loss[:1]
     yield _serving_count_reason(model, health, now)
     problems = (reason for reason in _finding_reasons(model, health, now) if reason not in loss)
@@ -217,7 +218,9 @@ def _resource_shortage_reasons(model: Model) -> Iterator[Reason]:
 
 def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the membership change in progress, followed by pending changes and findings."""
-    health, change, failure = assess(model, now), model.record.change, model.membership.failure
+    health = assess(model, now)
+    change = model.record.change
+    failure = model.membership.failure
     loss = quorum_loss_reasons(model, now)
     yield from loss[:1]
     if change is not None:
@@ -234,7 +237,8 @@ def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the requested changes that are not done yet, such as replacements and restarts."""
-    all_voters, target_size = voters(model.record), model.record.target_size
+    all_voters = voters(model.record)
+    target_size = model.record.target_size
     yield from (
         why_it_leaves(model, member)
         for member in leaving(model.record)
@@ -246,6 +250,7 @@ def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=cause)
     yield from of_the_rollout(model, now)
     yield from pending_rollback_reasons(model, now)
+    # A planned replacement needs one extra voter for a while.
     if len(all_voters) > target_size + bool(leaving(model.record)):
         yield Reason(Code.MEMBERS_TOO_MANY, size=target_size)
 
@@ -341,7 +346,8 @@ def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the stage of the closure, followed by anything that is wrong with the members."""
-    health, closure = assess(model, now), closure_reason(model, now)
+    health = assess(model, now)
+    closure = closure_reason(model, now)
     yield from filter(None, [closure])
     if not health.healthy:
         yield _serving_count_reason(model, health, now)
