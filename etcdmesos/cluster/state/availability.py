@@ -1,4 +1,4 @@
-"""Whether clients can write, as the model remembers it.  `health/availability.py` works it out."""
+"""Whether clients can write to the cluster.  `health/availability.py` computes these values."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from attrs import frozen
 
 
 class State(enum.Enum):
-    """The verdict in the first line of `status`.  The values never change."""
+    """The verdict in the first line of `status`.  The values are public, and never change."""
 
     HEALTHY = "healthy"
     """Clients can write, and no member has failed.  Planned work may be in progress."""
@@ -29,11 +29,11 @@ class Availability:
     since: float = 0.0
     """When clients were first affected, which may be before the scheduler noticed."""
     commits: bool = False
-    """A quorum commits proposals.  It also does while an alarm makes etcd reject writes."""
+    """Whether a quorum commits proposals.  It does so even while an alarm rejects writes."""
 
     @property
     def writable(self) -> bool | None:
-        """Whether clients can write; None if the scheduler cannot tell."""
+        """Return whether clients can write, or None if the scheduler cannot tell."""
         if self.state in (State.DOWN, State.CLOSED):
             return False
         return True if self.commits else None

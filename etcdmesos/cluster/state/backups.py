@@ -1,4 +1,7 @@
-"""TODO."""
+"""The scheduler's in-memory state of backups, checks of the target, and restore drills.
+
+None of it is saved in the record.
+"""
 
 from __future__ import annotations
 
@@ -18,63 +21,70 @@ class BackupStage(enum.Enum):
     """The stages of a backup."""
 
     OPENING = "opening"
-    """The target is being prepared."""
+    """The target is being prepared for the upload."""
     SENDING = "sending"
     """The executor is sending the snapshot."""
     COMPARING = "comparing"
     """The members' data is compared again."""
     COUNTING = "counting"
-    """The target's copy is read back."""
+    """The upload is verified by reading it back from the target."""
 
 
 @frozen(kw_only=True)
 class Survivor:
-    """A member without quorum, with the snapshot that a new cluster starts from."""
+    """A member without a quorum whose executor has saved a snapshot, which is to be uploaded.
+
+    Usually a new cluster starts from that snapshot.  `leftover` and `undo` mark the other cases.
+    """
 
     member: str
     task_id: str
     kept: Kept
+    """The snapshot that the executor keeps."""
     size: int
     cluster_id: str
     generation: int
-    """The generation of the cluster that has lost its quorum; `cluster_id` is that cluster's,
-    too."""
+    """The generation of the cluster that lost its quorum.  `cluster_id` is that cluster's ID."""
     leftover: bool = False
-    """It is a former member instead, which has returned after the new cluster had started."""
+    """Whether this is a former member that returned after the new cluster had started."""
     undo: bool = False
-    """It was stopped for a rollback, which its snapshot undoes."""
+    """Whether the member was stopped for a rollback, which its snapshot can undo."""
 
 
 @frozen(kw_only=True)
 class BackupRun:
-    """The backup under way."""
+    """The backup in progress."""
 
     stage: BackupStage = BackupStage.OPENING
     member: str
     task_id: str
     floor: int
-    """The revision that the snapshot must have at least: the newest that clients may have seen or,
-    for a survivor, its own."""
+    """The lowest acceptable revision of the snapshot.
+
+    That is the newest revision that clients may have seen or, for a survivor, its own.
+    """
     survivor: Survivor | None = None
     """The survivor whose snapshot is sent; None for a snapshot of a running member."""
     ends_at: float
-    """When the backup counts as failed."""
+    """When the backup times out."""
     name: str = ""
     taken_at: float = 0.0
-    """Unix time."""
+    """When the backup began (Unix time)."""
     way: UploadTarget | None = field(default=None, repr=False)
+    """Where and how the executor uploads the snapshot."""
     order_at: float = 0.0
-    """When to send the executor its order (again)."""
+    """When to send the backup command to the executor, or repeat it."""
     heard_at: float = 0.0
+    """When the backup last showed progress, such as a report from the executor."""
     report: BackupReport | None = None
     second: bool = False
     """Whether this is the second try, after etcd refused the token."""
     users: Users | None = None
-    """What the follower of the change log saw when it was begun."""
+    """etcd's users, as the change log's follower saw them when the backup began."""
     data_hash: DataHash | None = None
-    """What the member and a majority reported just before."""
+    """The hash that the member and a majority reported just before the backup."""
     manifest: Manifest | None = None
-    """What is known of the snapshot, once all of it was sent."""
+    """The description of the snapshot, once all of it was sent."""
     requests: frozenset[int] = frozenset()
     """The view's `requests` when this backup began.  Its snapshot may be older than later ones."""
     reason: str = ""
@@ -84,11 +94,12 @@ class BackupRun:
 
     @property
     def of_leftover(self) -> bool:
+        """Return whether the backup saves the data of a former member."""
         return self.survivor is not None and self.survivor.leftover
 
     @property
     def is_undo(self) -> bool:
-        """Return whether it saves the data of a member that was stopped for a rollback."""
+        """Return whether the backup saves the data of a member that was stopped for a rollback."""
         return self.survivor is not None and self.survivor.undo
 
 
@@ -97,84 +108,91 @@ class BackupView:
     """Everything known about this cluster's backups."""
 
     catalogue: Catalogue | None = None
-    """The list of backups as last read, with what this scheduler has done since; None if it has to
-    be read first."""
+    """The list of backups as last read, plus this scheduler's later changes; None until it is
+    read."""
     look_at: float = 0.0
+    """When to read the list of backups again."""
     run: BackupRun | None = None
     called_off: tuple[str, str] | None = None
-    """(task id, name) of a failed backup that the executor has yet to be told about."""
+    """The task ID and the name of a failed backup whose executor has yet to be told to cancel
+    it."""
     asked: bool = False
-    """A backup is wanted now, whether due or not."""
+    """Whether a backup was requested, and so starts even if none is due."""
     reason: str = ""
     """Why the next complete backup was requested; "" if it was not."""
     before_restore: bool = False
-    """The next complete backup was requested for a restore of some keys."""
+    """Whether the next complete backup was requested for a restore of some keys."""
     requests: frozenset[int] = frozenset()
     """The numbers of the operators' requests that are waiting for a backup to end."""
     refused_at: float | None = None
     """When etcd refused the token of the last backup; the next one waits for a new token."""
     survivor: Survivor | None = None
-    """The survivor whose snapshot is sent before anything else; tried once."""
+    """The survivor whose snapshot is uploaded before any other backup.  It is tried once."""
     preceding: tuple[str, float] | None = None
-    """(the member whose removal waits for a backup, since when)"""
+    """The name of the member whose removal waits for a backup, and since when it has waited."""
     wanted_since: float | None = None
     """Since when the next backup has waited for a comparison of the members' data."""
     opened_at: float | None = None
     """When the target was last prepared; None if it never was."""
     due_at: float = 0.0
+    """When the next backup is due."""
     tidying: str = ""
     """Why the last deletion of an old backup failed; "" if it did not."""
     failures: int = 0
     """How many backups have failed in a row."""
     failure: str = ""
-    """Why the last one failed."""
+    """Why the last backup failed."""
     avoided: Mapping[str, float] = {}
-    """By member that could not send its last one: until when others are preferred."""
+    """Until when to prefer others to a member whose last upload failed, by member name."""
     last: Manifest | None = None
     """The last complete backup that this scheduler took, while the target has it."""
     last_begun: float | None = None
-    """When `last` was begun, by the monotonic clock; None if that is not known."""
+    """When `last` began, on the monotonic clock; None if that is unknown."""
     last_ended: float | None = None
-    """When it was complete, by the same clock."""
+    """When `last` was completed, on the same clock."""
     taken: int = 0
-    """Completed since this scheduler started."""
+    """How many backups have been completed since this scheduler started."""
     failed: int = 0
-    """Failed since this scheduler started."""
+    """How many backups have failed since this scheduler started."""
 
 
 @frozen(kw_only=True)
 class EndingsView:
-    """Which timelines of this framework name have ended."""
+    """Which earlier clusters with this framework name have ended.
+
+    A timeline is one cluster's series of backups.  An origin is the hash of a framework ID, which
+    is part of each backup's name.
+    """
 
     unended: tuple[Manifest, ...] = ()
     """The newest backup of each timeline that never ended, in the last list of backups."""
     noted: frozenset[str] = frozenset()
     """The origins that were uninstalled or forgotten, according to the record store."""
     marked: frozenset[str] = frozenset()
-    """The origins that this scheduler has marked at the target."""
+    """The origins that this scheduler has marked as ended at the target."""
     looking_since: float | None = None
     """When this scheduler began to read the target for a bootstrap; None if it never did."""
     mark_by: float | None = None
-    """Until when the end of this cluster waits for its marker."""
+    """Until when an uninstall or a forget waits for this cluster's end marker to be stored."""
 
 
 @frozen(kw_only=True)
 class CheckView:
-    """This scheduler's checks of what the backup target really has."""
+    """The periodic checks that the target has everything that a restore needs."""
 
     outdated: bool = False
     """Whether the target has changed since the command in progress began."""
     list_at: float = 0.0
-    """When more log folders may be listed."""
+    """The earliest time to list more folders of the change log."""
     due_at: float = 0.0
     turn: int = 0
-    """Chooses the older backup that is checked, too."""
+    """Selects the older backup that is checked too, so that each is checked in turn."""
     fault: str = ""
     """Why the newest moment cannot be restored as configured; "" if it can."""
     lost: str = ""
-    """The newest backup, if the target has lost it."""
+    """The name of the newest backup, if the target has lost it."""
     repairs: int = 0
-    """How many backups in a row were taken after a fault."""
+    """How many backups in a row were taken to repair a fault."""
     failures: int = 0
     """How many checks in a row could not be run."""
     failure: str = ""
@@ -182,9 +200,10 @@ class CheckView:
 
 @frozen(kw_only=True)
 class DrillView:
-    """This scheduler's restore drills."""
+    """The restore drills, which test a backup by restoring it into a scratch etcd."""
 
     last: Drill | None = None
+    """The result of the last drill."""
     saved: bool = False
     """Whether that result is stored at the target."""
     failure: str = ""

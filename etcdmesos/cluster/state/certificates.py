@@ -1,4 +1,4 @@
-"""TODO."""
+"""The scheduler's in-memory state of the members' TLS certificates."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ class CertificateView:
     """What one executor has reported about its certificates."""
 
     epoch: int
-    """The view is void in a later epoch, because another scheduler may have renewed them."""
+    """The view is invalid in a later epoch, as another scheduler may have renewed the
+    certificates."""
     report: CertificateReport | None = None
     clock_offset: float = 0.0
     """The agent's clock was this many seconds ahead when the report arrived."""
     asked_at: float = -math.inf
+    """When the executor was last asked for a report."""
     times_asked: int = 0

@@ -1,4 +1,7 @@
-"""The record stores these values about a closed cluster."""
+"""The state of a closure, which stops all writes before a move to another data centre.
+
+`Closure` is saved in the record.  `ClosingView` is kept only in memory.
+"""
 
 from __future__ import annotations
 
@@ -34,16 +37,17 @@ class Closure:
 
     @property
     def reopening(self) -> bool:
+        """Return whether the closure is being undone, so that clients can write again."""
         return self.stage in (ClosureStage.UNMARKING, ClosureStage.RESUMING)
 
 
 @frozen(kw_only=True)
 class ClosingView:
-    """How etcd answered about the alarm that closes the cluster."""
+    """etcd's answers to the requests that raise or disarm the alarm that closes the cluster."""
 
     failure: str = ""
     """Why the last request failed."""
     refusal: str = ""
-    """Why closing was given up."""
+    """Why the closure was abandoned."""
     disarm_answered: bool = False
-    """Whether etcd has answered the request to disarm it, since reopening began."""
+    """Whether etcd has answered a request to disarm the alarm since the reopening began."""

@@ -69,6 +69,7 @@ that they do not know.  Each class comes before the classes that contain it."""
 
 
 def _make_converter() -> cattrs.Converter:
+    """Create a converter that rejects unknown keys, and omits optional fields at their default."""
     converter = cattrs.Converter(
         forbid_extra_keys=True, unstruct_collection_overrides={tuple: list}
     )
@@ -87,7 +88,7 @@ def encode(record: Record) -> bytes:
     """Return the bytes to store for `record`."""
     stored = _converter.unstructure(record)
     if record.schema == 6 and "protections" not in stored:
-        # The oldest schema that fits, so that the scheduler can still be downgraded.
+        # Write the oldest schema that fits, so that the scheduler can still be downgraded.
         stored["schema"] = 4 if _fits_schema_4(record, stored) else 5
     return json.dumps(stored, sort_keys=True).encode()
 
@@ -103,22 +104,26 @@ def decode(data: bytes) -> Record:
         schema = raw["schema"]
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise RecordUnreadable(f"the stored record is damaged: {error!r}") from error
-    # A list would be no key, and True is 1.
+    # Check the type first: a list is not hashable, and True would be taken for schema 1.
     if schema != SCHEMA and not (type(schema) is int and schema in MIGRATIONS):
-        unknown = f"the stored record has schema {schema}, this scheduler knows {SCHEMA}"
+        message = f"the stored record has schema {schema}, this scheduler knows {SCHEMA}"
         if type(schema) is int and schema > SCHEMA:
-            raise RecordTooNew(f"{unknown}: run the version that wrote it, or a newer one")
-        raise RecordUnreadable(unknown)
+            raise RecordTooNew(f"{message}: run the version that wrote it, or a newer one")
+        raise RecordUnreadable(message)
     try:
         return _converter.structure(migrated(raw, SCHEMA), Record)
     except Exception as error:
-        # cattrs raises an ExceptionGroup of anything; in any case the record is not usable.
+        # cattrs raises an ExceptionGroup with errors of any type.  All make the record unusable.
         detail = "; ".join(cattrs.transform_error(error))
         raise RecordUnreadable(f"the stored record is damaged: {detail}") from error
 
 
 def _fits_schema_4(record: Record, stored: Stored) -> bool:
-    """Whether `record` has no field of schema 5, and no text that schema 4 reads as a field."""
+    """Return whether `record`, whose JSON is `stored`, can be written in schema 4.
+
+    It must use no field of schema 5, and have no text that the migration from schema 4 would
+    mistake for a packed field.
+    """
     former_members = (*record.lost_members, *(leftover.member for leftover in record.leftovers))
     uses_new_field = (
         record.extensions
@@ -129,30 +134,33 @@ def _fits_schema_4(record: Record, stored: Stored) -> bool:
         or any(restore.details != NO_DETAILS for restore in record.restores)
         or (record.reseed is not None and record.reseed.details != NO_DETAILS)
     )
-    return not uses_new_field and _unpack_texts(stored) == stored
+    return not uses_new_field and _migrate_from_4(stored) == stored
 
 
 # Each migration takes the JSON of schema n, and returns that of schema n + 1 without changing its
 # argument.  A migration never changes once a release has written its schema.
 
 
-def _uninstalling(stored: Stored) -> Stored:
-    """Schema 1 had no uninstalling, so the cluster is not to end."""
+def _migrate_from_1(stored: Stored) -> Stored:
+    """Migrate from schema 1, which had no uninstall, so none is in progress."""
     return {**stored, "uninstalling": False}
 
 
-def _reseeding(stored: Stored) -> Stored:
-    """Schema 2 had no reseeding, so the present generation is the highest ever tried."""
+def _migrate_from_2(stored: Stored) -> Stored:
+    """Migrate from schema 2, which had no reseeds, so no higher generation was ever tried."""
     return {**stored, "attempted_generation": stored.get("generation", 0)}
 
 
-def _restoring(stored: Stored) -> Stored:
-    """Schema 3 had no restoring, so there is nothing to add."""
+def _migrate_from_3(stored: Stored) -> Stored:
+    """Migrate from schema 3, which had no restores, so there is nothing to add."""
     return stored
 
 
-def _unpack_texts(stored: Stored) -> Stored:
-    """Schema 4 packed some fields into texts.  A few of its versions stored them as fields."""
+def _migrate_from_4(stored: Stored) -> Stored:
+    """Migrate from schema 4, which packed some fields into texts: turn those into real fields.
+
+    A few versions that wrote schema 4 already stored them as fields.
+    """
     record = dict(stored)
     for name, unpack in (
         ("members", _unpack_member),
@@ -170,16 +178,19 @@ def _unpack_texts(stored: Stored) -> Stored:
 
 
 def _unpack_member(member: Stored) -> Stored:
+    """Move the metrics port from the member's attributes, where schema 4 kept it, to its field."""
     attributes = dict(member.get("attributes", {}))
     port = attributes.pop("etcd-mesos/metrics-port", "")
     return {**member, "attributes": attributes, "metrics_port": port} if port else member
 
 
 def _unpack_leftover(leftover: Stored) -> Stored:
+    """Convert the member of a stored leftover from schema 4."""
     return {**leftover, "member": _unpack_member(leftover["member"])}
 
 
 def _unpack_reseeded(reseed: Stored) -> Stored:
+    """Move the notes that schema 4 kept in a successful reseed's `past` list into fields."""
     return _unpack_past(
         reseed,
         log_fault="not recovered: (.*)",
@@ -188,13 +199,18 @@ def _unpack_reseeded(reseed: Stored) -> Stored:
 
 
 def _unpack_restored(restore: Stored) -> Stored:
+    """Move the notes that schema 4 kept in a successful restore's `why` and `past` into fields."""
     return _unpack_past(
         _unpack_why(restore), former="the former cluster was (.*)", before="backup (.*)"
     )
 
 
 def _unpack_past(recovery: Stored, **patterns: str) -> Stored:
-    """Move the notes in `past` into fields.  `patterns` match its last entries, from the end."""
+    """Move the notes that schema 4 kept in the `past` list of a reseed or restore into fields.
+
+    `patterns` maps each field to a regular expression that captures its value.  They are tried in
+    order on the last remaining entry of the list.
+    """
     unpacked, past = dict(recovery), recovery["past"]
     if past and past[0] == "no operator has acknowledged the possible loss of writes":
         unpacked["unacknowledged"], past = True, past[1:]
@@ -209,7 +225,10 @@ _BEFORE_SKIPPED_NAME = re.compile(r"; (?=\S*(?:\d{8}T\d{6}Z\S*|\.seg) )")
 
 
 def _unpack_why(restore: Stored) -> Stored:
-    """Parse `why` as: REASON[ (point in time)][; warning: CAVEAT][; skipped: NAME REASON; ...]."""
+    """Move the details that schema 4 packed into a restore's `why` text into `details`.
+
+    The format is: REASON[ (point in time)][; warning: CAVEAT][; skipped: NAME REASON; ...]
+    """
     text, _, skipped = restore["why"].partition("; skipped: ")
     text, _, warning = text.partition("; warning: ")
     why = text.removesuffix(" (point in time)")
@@ -226,23 +245,23 @@ def _unpack_why(restore: Stored) -> Stored:
     return {**restore, "why": why, "details": details}
 
 
-def _protecting(stored: Stored) -> Stored:
-    """Schema 5 had no protections.  The next active scheduler adds its own."""
+def _migrate_from_5(stored: Stored) -> Stored:
+    """Migrate from schema 5, which had no protections.  The next active scheduler adds its own."""
     return stored
 
 
 MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
-    1: _uninstalling,
-    2: _reseeding,
-    3: _restoring,
-    4: _unpack_texts,
-    5: _protecting,
+    1: _migrate_from_1,
+    2: _migrate_from_2,
+    3: _migrate_from_3,
+    4: _migrate_from_4,
+    5: _migrate_from_5,
 }
 
 
 def migrated(stored: Stored, schema: int) -> Stored:
-    """Return `stored` in `schema`.  Raises KeyError if no migrations lead there."""
+    """Return the record's JSON upgraded to `schema`.  Raises KeyError if a migration is missing."""
     while stored["schema"] != schema:
-        written = stored["schema"]
-        stored = {**MIGRATIONS[written](stored), "schema": written + 1}
+        current = stored["schema"]
+        stored = {**MIGRATIONS[current](stored), "schema": current + 1}
     return stored

@@ -1,4 +1,4 @@
-"""The controller's commands: what it can ask of the outside.
+"""The controller's commands: the requests that it sends to the adapters.
 
 The commands of a step are sent together, after its save is confirmed, and none waits for another.
 Each ends in exactly one event (see `ports.CommandPort`).  The docstrings say when a command is
@@ -51,7 +51,7 @@ class ReadMasterState(Paced):
     """Read the master's agents and the frameworks of our name.  Ends in MasterStateRead."""
 
     subscription: int
-    """The number of the present subscription (`MesosLink.number`)."""
+    """The number of the current subscription (`MesosLink.number`)."""
 
 
 @frozen(kw_only=True)
@@ -85,11 +85,11 @@ class Launch(Command):
 
 @frozen(kw_only=True)
 class DestroyVolumes(Command):
-    """ACCEPT `offer_ids` (all of one agent), destroy `volumes` with their data, and unreserve
-    `reserved`.
+    """ACCEPT `offer_ids` (all of one agent), destroy `volumes`, and unreserve `reserved`.
 
-    Allowed only for members that are no longer on record.  Done means that the master accepted the
-    call; the next offers show whether it was carried out.
+    This deletes the volumes' data, and is allowed only for members that are no longer in the
+    record.  Done means that the master accepted the call; the next offers show whether it was
+    carried out.
     """
 
     offer_ids: tuple[str, ...]
@@ -114,12 +114,12 @@ class AcceptInverseOffers(Command):
 
 @frozen(kw_only=True)
 class Suppress(Command):
-    """Ask for no offers."""
+    """Ask Mesos to stop sending offers."""
 
 
 @frozen(kw_only=True)
 class Revive(Command):
-    """Ask for offers again; also lifts every refusal."""
+    """Ask Mesos to send offers again, including those that were declined."""
 
 
 @frozen(kw_only=True)
@@ -131,25 +131,27 @@ class Acknowledge(Command):
 
 @frozen(kw_only=True)
 class Reconcile(Command):
-    """Ask for the state of `tasks`, (task id, agent id) pairs; of every task when empty."""
+    """Ask for the state of `tasks`, as pairs of task ID and agent ID, or of all if it is empty."""
 
     tasks: tuple[tuple[str, str], ...]
 
 
 @frozen(kw_only=True)
 class Kill(Command):
-    """KILL: asks the executor to stop the task.  Mesos does not enforce it."""
+    """Send KILL, which asks the executor to stop the task.  Mesos does not enforce it."""
 
     task_id: str
     agent_id: str
     grace_seconds: float = 15.0
-    """How long it may take; at least as long as in the task's kill policy.  A KILL with less, or
-    without this, comes from an agent that is being drained."""
+    """How long the stop may take; at least as long as in the task's kill policy.
+
+    A KILL with a shorter grace period, or without one, comes from an agent that is being drained.
+    """
 
 
 @frozen(kw_only=True)
 class Shutdown(Command):
-    """SHUTDOWN: the agent ends the executor with all its processes, by force after a while."""
+    """Send SHUTDOWN: the agent stops the executor and its processes, by force after a while."""
 
     executor_id: str
     agent_id: str
@@ -163,12 +165,12 @@ class SendMessage(Command):
     executor_id: str
     agent_id: str
     data: bytes = field(repr=False)
-    """May contain credentials that are valid for some minutes."""
+    """The message.  It may contain credentials that are valid for some minutes."""
 
 
 @frozen(kw_only=True)
 class Teardown(Command):
-    """End the framework and kill all its tasks.  Allowed only if the operator asked for it."""
+    """Remove the framework and kill all its tasks.  Allowed only if the operator asked for it."""
 
     first_pause = longest_pause = 0.5
 
@@ -178,11 +180,11 @@ class Teardown(Command):
 
 @frozen(kw_only=True)
 class ToMember(Command):
-    """Base of all that is asked of the etcd of one member."""
+    """The base class of the commands that are sent to one member's etcd."""
 
     client_url: str
     outside: bool = False
-    """It is none of our tasks, so its certificate may be another authority's."""
+    """Whether the member is external, so that another CA may have signed its certificate."""
 
 
 @frozen(kw_only=True)
@@ -192,15 +194,15 @@ class ProbeMember(ToMember, Paced):
 
     member: str
     with_fsyncs: bool = field(default=False, eq=False, repr=False)
-    """Also read its fsync totals.  It is the same probe either way: only one runs at a time."""
+    """Whether to read the fsync totals too.  Equality ignores this, so only one probe runs."""
 
 
 @frozen(kw_only=True)
 class ProbeProgress(ToMember, Paced):
-    """Try whether a quorum commits writes: revoke a lease that never existed.
+    """Test whether a quorum commits writes, by revoking a lease that never existed.
 
-    That changes neither keys nor revision, and works under NOSPACE, too.  Ends in ProgressMade, or
-    in a failure if no quorum committed it within the time-out.
+    That changes neither keys nor the revision, and works under NOSPACE too.  Ends in ProgressMade,
+    or in a failure if no quorum committed it within the timeout.
     """
 
     member: str
@@ -208,7 +210,7 @@ class ProbeProgress(ToMember, Paced):
 
 @frozen(kw_only=True)
 class OfMembership(ToMember, Paced):
-    """Base of all that is asked about etcd's member list: one thing at a time."""
+    """The base class of the commands that read or change the member list.  One runs at a time."""
 
 
 @frozen(kw_only=True)
@@ -218,18 +220,20 @@ class ListMembers(OfMembership):
 
 @frozen(kw_only=True)
 class FindOutsiders(Command):
-    """Look at the living cluster that serves at these URLs: its members, and how each of them is.
-    Ends in OutsidersFound or a failure."""
+    """Read the members and the health of the external cluster that serves at these URLs.
+
+    Ends in OutsidersFound or a failure.
+    """
 
     client_urls: tuple[str, ...]
 
 
 @frozen(kw_only=True)
 class AddLearner(OfMembership):
-    """Add a learner with this peer URL to etcd's list.
+    """Add a learner with this peer URL to etcd's member list.
 
-    Allowed only while this change is on record.  Whatever the outcome, the list is read again
-    before anything else is changed.
+    Allowed only while this change is saved in the record.  Whatever the outcome, the list is read
+    again before anything else is changed.
     """
 
     member: str
@@ -238,7 +242,10 @@ class AddLearner(OfMembership):
 
 @frozen(kw_only=True)
 class PromoteLearner(OfMembership):
-    """Make a learner a voter; etcd refuses until it has caught up.  Allowed as AddLearner is."""
+    """Make a learner a voter.  etcd refuses until the learner has caught up.
+
+    Allowed only while this change is saved in the record.
+    """
 
     member: str
     id: str
@@ -246,7 +253,10 @@ class PromoteLearner(OfMembership):
 
 @frozen(kw_only=True)
 class RemoveMember(OfMembership):
-    """Remove a member from etcd's list for good.  Allowed as AddLearner is."""
+    """Remove a member from etcd's member list permanently.
+
+    Allowed only while this change is saved in the record.
+    """
 
     member: str
     id: str
@@ -254,7 +264,7 @@ class RemoveMember(OfMembership):
 
 @frozen(kw_only=True)
 class MoveLeader(ToMember, Paced):
-    """Have the leader, at `client_url`, hand over to the member with this ID."""
+    """Ask the leader at `client_url` to transfer its leadership to the member with this ID."""
 
     member: str
     id: str
@@ -314,9 +324,10 @@ class HashMembers(Paced):
     cluster_id: str
     members: tuple[HashData, ...]
     seconds: float
-    """How long each may take."""
+    """The timeout for each member."""
     stall: float = math.inf
-    """For how many seconds each may apply no writes."""
+    """A member is skipped if hashing would keep it from applying writes for more seconds than
+    this."""
 
 
 # Certificates
@@ -328,7 +339,7 @@ class SignCertificate(Command):
 
     task_id: str
     public_key: str
-    """In PEM, as the executor sent it."""
+    """The key in PEM, as the executor sent it."""
     contents: Contents
 
 
@@ -349,7 +360,7 @@ class CheckRestorable(Paced):
     stored: Extent | None = None
     """The run of segments that was stored after `newest`."""
     public_keys: tuple[str, ...] = ()
-    """The keys that it should be encrypted for."""
+    """The keys that the newest backup should be encrypted for."""
 
 
 @frozen(kw_only=True)
@@ -372,14 +383,18 @@ class PrepareUpload(Command):
     """
 
     origin: str
-    """The framework that the backup is from; part of its name, like the next two."""
+    """Identifies the backup's framework.  It is part of the name, as are `generation` and
+    `epoch`."""
     generation: int
     epoch: int
     size: int
     seconds: float
     forwarded: bool = False
-    """Send it through the scheduler.  An executor in an image cannot see the agent's folders and
-    CA certificates, which the target may need."""
+    """Whether to send the snapshot through the scheduler.
+
+    An executor in a container image cannot see the agent's folders and CA certificates, which the
+    target may need.
+    """
     public_keys: tuple[str, ...] = ()
     """The snapshot is encrypted for these keys."""
 
@@ -393,15 +408,16 @@ class VerifyBackup(Command):
 
     manifest: Manifest
     way: UploadTarget
+    """Where and how the snapshot was uploaded."""
     tags: tuple[str, ...]
-    """What the target answered to each part."""
+    """The target's response to each uploaded part, such as an S3 ETag."""
     seconds: float
-    """How long it may take."""
+    """The timeout."""
 
 
 @frozen(kw_only=True)
 class AbandonBackup(Command):
-    """Delete all traces of a backup that was given up."""
+    """Delete all traces of a backup that was not completed."""
 
     name: str
     way: UploadTarget
@@ -409,7 +425,7 @@ class AbandonBackup(Command):
 
 @frozen(kw_only=True)
 class DeleteBackup(Command):
-    """Delete a backup for good.  Allowed only if `-backup-keep` does not keep it."""
+    """Delete a backup permanently.  Allowed only if `-backup-keep` does not keep it."""
 
     first_pause = 600.0
     longest_pause = 3600.0
@@ -423,7 +439,7 @@ class DrillBackup(Paced):
 
     manifest: Manifest
     seconds: float
-    """How long it may take to fetch it."""
+    """The timeout for fetching the backup."""
 
 
 @frozen(kw_only=True)
@@ -435,7 +451,7 @@ class SaveDrill(Command):
 
 @frozen(kw_only=True)
 class MarkUninstalled(Command):
-    """Store at the target that an operator has ended the timelines of that framework."""
+    """Store a marker at the target that an operator has ended the framework `origin`."""
 
     origin: str
 
@@ -465,7 +481,7 @@ class Trial(enum.Enum):
 
     NONE = "none"
     IF_POSSIBLE = "if possible"
-    """Unless the scheduler's machine lacks the means."""
+    """The scratch etcd is started unless the scheduler's machine lacks the means to run it."""
     REQUIRED = "required"
 
 
@@ -478,19 +494,20 @@ class CheckBackup(Paced):
 
     source: Source
     origin: str
-    """The framework that it must be from; "" for any of its `owner`."""
+    """The framework that the backup must be from, or "" for any framework of `owner`."""
     owner: str = field(default="", eq=False, repr=False)
     refused: tuple[str, ...]
-    """Backups that are known to be damaged."""
+    """The backups to skip, because they are known to be damaged."""
     seconds: float
-    """How long it may take, besides the time for its size."""
+    """The timeout, to which the transfer time for the backup's size is added."""
     trial: Trial = Trial.NONE
     room: int = field(default=0, eq=False, repr=False)
-    """A snapshot that is made with the change log keeps no history if it would be larger."""
+    """A snapshot that is built with the change log drops its history if it would exceed this
+    size."""
     with_log: bool = field(default=True, eq=False, repr=False)
-    """False: the newest backup is used as it is, too."""
+    """Whether the change log is applied.  If not, even the newest backup is used as it is."""
     living: bool = field(default=False, eq=False, repr=False)
-    """Whether it is to replace a cluster that serves; see `backups.plan.Request`."""
+    """Whether the backup is to replace a running cluster; see `backups.plan.Request`."""
     suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
     """Parts of the stored change log that are skipped, although they have no marks yet."""
     expected: str = field(default="", eq=False, repr=False)
@@ -498,7 +515,7 @@ class CheckBackup(Paced):
 
     @property
     def request(self) -> Request:
-        """What to look for in the repository that `source` names."""
+        """Return the request that selects the backup in the repository that `source` names."""
         return Request(
             source=self.source.there,
             origin=self.origin,
@@ -512,13 +529,15 @@ class CheckBackup(Paced):
 
 @frozen(kw_only=True)
 class PublishSnapshot(Paced):
-    """Create an address at which an executor can fetch this snapshot within `seconds`; earlier
-    addresses become invalid.  Ends in SnapshotPublished or a failure."""
+    """Create a temporary URL from which an executor can fetch this snapshot within `seconds`.
+
+    Earlier URLs become invalid.  Ends in SnapshotPublished or a failure.
+    """
 
     point: RestorePoint
     seconds: float
     room: int = field(default=0, eq=False, repr=False)
-    """As in CheckBackup."""
+    """The size limit, as in CheckBackup."""
 
 
 @frozen(kw_only=True)
@@ -532,21 +551,27 @@ class FindChanges(Command):
 
 @frozen(kw_only=True)
 class FindStoredChanges(Command):
-    """The same for memory and the backup target together; every segment that is needed is read.
-    Ends in ChangesFound, or in a failure, after which it can be tried again."""
+    """Find out how far the change log, in memory and at the target, extends revision `after`.
+
+    Every segment that is needed is read.  Ends in ChangesFound, or in a failure, after which it can
+    be tried again.
+    """
 
     longest_pause = 10.0
     cluster_id: str
     after: int
     suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
     expected: str = field(default="", eq=False, repr=False)
-    """As in CheckBackup."""
+    """The command fails if the target lacks this backup, which is known to exist."""
 
 
 @frozen(kw_only=True)
 class PublishChanges(Command):
-    """Create an address at which an executor can fetch the revisions above `after`, up to `last`,
-    within `seconds`; earlier addresses become invalid.  Ends in ChangesPublished."""
+    """Create a temporary URL from which an executor can fetch revisions within `seconds`.
+
+    It serves those above `after`, up to `last`.  Earlier URLs become invalid.  Ends in
+    ChangesPublished.
+    """
 
     cluster_id: str
     after: int
@@ -557,7 +582,7 @@ class PublishChanges(Command):
 
 @frozen(kw_only=True)
 class UnpublishSnapshot(Command):
-    """Make the address invalid, as the snapshot or the revisions are no longer needed."""
+    """Invalidate the temporary URL, as the snapshot or the revisions are no longer needed."""
 
 
 # The operator
@@ -567,7 +592,7 @@ class UnpublishSnapshot(Command):
 class AnswerOperator(Command):
     """Answer the operator's request with this number.
 
-    "Accepted" is sent only after everything that must be on record is saved.
+    "Accepted" is sent only after the request's changes to the record are saved.
     """
 
     number: int

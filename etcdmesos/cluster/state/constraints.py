@@ -56,8 +56,8 @@ _PROPERTIES: Mapping[str, Callable[[Agent], str]] = {
     "@region": lambda agent: agent.region,
     "@zone": lambda agent: agent.zone,
 }
-_NUMBERED = (Operator.GROUP_BY, Operator.MAX_PER)
-_MATCHING = (Operator.LIKE, Operator.UNLIKE)
+_OPERATORS_WITH_NUMBER = (Operator.GROUP_BY, Operator.MAX_PER)
+_OPERATORS_WITH_PATTERN = (Operator.LIKE, Operator.UNLIKE)
 
 
 @frozen
@@ -79,14 +79,16 @@ class Constraint:
 
     @number.default
     def _number(self) -> int:
-        _check(self)
-        if self.operator in _NUMBERED and self.value:
+        """Validate the constraint, and return the default for `number`."""
+        _validate(self)
+        if self.operator in _OPERATORS_WITH_NUMBER and self.value:
             return int(self.value)
         return 1 if self.operator is Operator.UNIQUE else 0
 
     @pattern.default
     def _pattern(self) -> re.Pattern[str] | None:
-        if self.operator not in _MATCHING:
+        """Compile the regular expression of LIKE or UNLIKE; return None for other operators."""
+        if self.operator not in _OPERATORS_WITH_PATTERN:
             return None
         try:
             return re.compile(self.value)
@@ -118,7 +120,8 @@ class Constraint:
         return _ADMITS[self.operator](self, value, placed)
 
 
-def _check(constraint: Constraint) -> None:
+def _validate(constraint: Constraint) -> None:
+    """Raise ValueError if the constraint's field is invalid, or its operator rejects its value."""
     name, operator, value = constraint.field, constraint.operator, constraint.value
     if not name:
         raise ValueError(f"{constraint}: the field is missing")
@@ -128,45 +131,53 @@ def _check(constraint: Constraint) -> None:
         )
     if operator is Operator.UNIQUE and value:
         raise ValueError(f"{constraint}: UNIQUE takes no value")
-    if operator in _MATCHING and not value:
+    if operator in _OPERATORS_WITH_PATTERN and not value:
         raise ValueError(f"{constraint}: {operator.value} needs a regular expression")
-    number = value.isascii() and value.isdecimal() and int(value) > 0
-    if operator is Operator.MAX_PER and not number:
+    is_positive_number = value.isascii() and value.isdecimal() and int(value) > 0
+    if operator is Operator.MAX_PER and not is_positive_number:
         raise ValueError(f"{constraint}: MAX_PER needs a whole number of 1 or more")
-    if operator is Operator.GROUP_BY and value and not number:
+    if operator is Operator.GROUP_BY and value and not is_positive_number:
         raise ValueError(f"{constraint}: GROUP_BY takes a whole number of 1 or more, or nothing")
 
 
-def _fewer(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+def _admits_max_per(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+    """Return whether fewer members than the limit of UNIQUE or MAX_PER already have `value`."""
     return placed.count(value) < constraint.number
 
 
-def _together(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+def _admits_cluster(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+    """Return whether `value` is the one that CLUSTER requires, by default the first member's."""
     if constraint.value:
         return value == constraint.value
     return not placed or placed[0] == value
 
 
-def _evenly(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+def _admits_group_by(constraint: Constraint, value: str, placed: Sequence[str | None]) -> bool:
+    """Return whether another member with `value` keeps the members evenly spread (GROUP_BY).
+
+    A new value is always admitted.  A used one is admitted only if enough different values are in
+    use, and none of them has fewer members.
+    """
     groups = Counter(placed)
     if value not in groups:
         return True
     return len(groups) >= constraint.number and groups[value] == min(groups.values())
 
 
-def _matches(constraint: Constraint, value: str, _placed: Sequence[str | None]) -> bool:
+def _admits_pattern(constraint: Constraint, value: str, _placed: Sequence[str | None]) -> bool:
+    """Return whether `value` matches the pattern of LIKE, or does not match that of UNLIKE."""
     assert constraint.pattern is not None
     matched = constraint.pattern.fullmatch(value) is not None
     return matched is (constraint.operator is Operator.LIKE)
 
 
 _ADMITS: Mapping[Operator, Callable[[Constraint, str, Sequence[str | None]], bool]] = {
-    Operator.UNIQUE: _fewer,
-    Operator.MAX_PER: _fewer,
-    Operator.CLUSTER: _together,
-    Operator.GROUP_BY: _evenly,
-    Operator.LIKE: _matches,
-    Operator.UNLIKE: _matches,
+    Operator.UNIQUE: _admits_max_per,
+    Operator.MAX_PER: _admits_max_per,
+    Operator.CLUSTER: _admits_cluster,
+    Operator.GROUP_BY: _admits_group_by,
+    Operator.LIKE: _admits_pattern,
+    Operator.UNLIKE: _admits_pattern,
 }
 
 
@@ -218,10 +229,11 @@ def parse(text: str) -> tuple[Constraint, ...]:
         return ()
     rows = _json_rows(text) if text.startswith("[") else _short_rows(text)
     # Escape invalid UTF-8 as in agents' attributes, so that equal bytes match.
-    return tuple(_constraint(row) for row in legible(rows))
+    return tuple(_parse_row(row) for row in legible(rows))
 
 
 def _json_rows(text: str) -> list[list[str]]:
+    """Parse constraints in Marathon's JSON form into rows of field, operator and optional value."""
     try:
         rows = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -238,6 +250,7 @@ _EXAMPLE = '["@zone", "GROUP_BY", "3"]'
 
 
 def _short_rows(text: str) -> list[list[str]]:
+    """Parse constraints in the short form into rows of field, operator and optional value."""
     return [_split(row, ":", 2) for row in _split(text, ",")]
 
 
@@ -255,7 +268,8 @@ def _split(text: str, separator: str, max_splits: int = -1) -> list[str]:
     return [part.strip() for part in parts]
 
 
-def _constraint(row: Sequence[str]) -> Constraint:
+def _parse_row(row: Sequence[str]) -> Constraint:
+    """Build a constraint from a field, an operator and an optional value, or raise ValueError."""
     text = " ".join(":".join(row).split())
     if not 2 <= len(row) <= 3:
         raise ValueError(

@@ -1,4 +1,4 @@
-"""What a scheduler tells the others about itself."""
+"""The description that each scheduler publishes about itself in the election."""
 
 from __future__ import annotations
 
@@ -17,17 +17,18 @@ class Contender:
     host: str
     pid: int
     admin: str
-    """The address of its admin interface, host:port."""
+    """The address of the scheduler's admin API, as host:port."""
     version: str = ""
     settings: Mapping[str, str] = field(default={}, hash=False)
     """The settings that should be the same on all schedulers, without secrets.  Earlier versions
     publish neither these nor their version."""
 
     def __str__(self) -> str:
-        """The name that standbys show, and take the admin address from."""
+        """Return the scheduler's display name.  Standbys parse the admin address from it."""
         return f"{self.host}, process {self.pid}, admin {self.admin}"
 
     def to_bytes(self) -> bytes:
+        """Return the contender as JSON, for `from_bytes`."""
         return json.dumps(asdict(self)).encode()
 
     @classmethod

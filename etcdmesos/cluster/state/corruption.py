@@ -1,4 +1,4 @@
-"""TODO."""
+"""The in-memory state of the comparisons of the members' data, which detect corruption."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from etcdmesos.etcd.members import Alarm
 
 @frozen(kw_only=True)
 class Omission:
-    """A voter has had no verdict in consecutive comparisons."""
+    """A voter that consecutive comparisons could not judge as either intact or corrupt."""
 
     since: float
     count: int = 0
@@ -22,34 +22,34 @@ class Omission:
 
 @frozen(kw_only=True)
 class ComparisonView:
-    """What is known about the comparisons of the members' data."""
+    """The schedule and the results of comparing the hashes of the members' data."""
 
     due_at: float = 0.0
     asked_at: float = -math.inf
     """When the last comparison began."""
     tried_at: float = -math.inf
-    """When the last one began that has ended, with or without a result."""
+    """When the last finished comparison began, whether or not it had a result."""
     failure: str = ""
-    """Why that one has no result; "" if it has one."""
+    """Why that comparison had no result, or "" if it had one."""
     repeats: int = 0
-    """How many in a row have decided nothing."""
+    """How many comparisons in a row were inconclusive."""
     last: Comparison = field(factory=Comparison)
     """The last result."""
     last_asked_at: float = -math.inf
     """When the comparison with that result began."""
     cluster_id: str = ""
-    """The cluster of that result."""
+    """The ID of the cluster that the last result is about."""
     confirmed: frozenset[str] = frozenset()
-    """The members that differed in that result for the second time."""
+    """The members that differed from the majority in the last result, for the second time."""
     verified: Mapping[str, tuple[int, float]] = {}
-    """By member of that cluster, at which revision and when it last agreed with a majority."""
+    """The revision and the time at which each member last agreed with a majority, by name."""
     stored: DataHash | None = None
     """The majority's hash that was last stored in the change log."""
     omitted: Mapping[str, Omission] = {}
-    """The voters that have no verdict in that result."""
+    """The voters that have no verdict in the last result, by name."""
     split: bool = False
-    """Twice in a row, members differed and no majority agreed."""
+    """Whether members differed, and no majority agreed, in two comparisons in a row."""
     watched: tuple[tuple[Alarm, ...], tuple[str, ...]] | None = None
-    """While corruption is being repaired: the CORRUPT alarms, and the voters that serve."""
+    """While corruption is being repaired: the CORRUPT alarms, and the serving voters."""
     changed_at: float = 0.0
-    """When that last changed."""
+    """When `watched` last changed."""

@@ -1,4 +1,4 @@
-"""TODO."""
+"""The in-memory state of a defragmentation, which frees space in the members' databases."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from etcdmesos.etcd.members import Alarm
 
 @frozen(kw_only=True)
 class Defragmented:
-    """One member's database before and after, in bytes."""
+    """The size of one member's database before and after its defragmentation, in bytes."""
 
     member: str
     before: int
@@ -20,30 +20,33 @@ class Defragmented:
 
     @property
     def freed(self) -> int:
-        """The file shrank by this many bytes.  It may grow instead, because the member applies the
-        writes that it missed before it reports its size."""
+        """Return by how many bytes the database shrank, or 0 if it grew.
+
+        It can grow because the member applies the writes that it missed before it reports its size.
+        """
         return max(0, self.before - self.after)
 
 
 @frozen(kw_only=True)
 class DefragRun:
-    """The last or present run that frees space."""
+    """One run that compacts the history, defragments each member, and disarms the alarms."""
 
     began: float
     revision: int
     """The history before this revision is deleted; 0 in an early run."""
     early: bool = False
-    """The run began before the quota was reached.  It only reclaims free pages."""
+    """Whether the run began before the quota was reached.  It then only reclaims free pages."""
     left: tuple[str, ...]
-    """Members that have yet to be defragmented."""
+    """The names of the members that have yet to be defragmented."""
     since: float
     """When the last step ended."""
     done: tuple[Defragmented, ...] = ()
     disarmed: tuple[Alarm, ...] = ()
     outcome: Reason | None = None
-    """The result; None while it is under way."""
+    """The result, or None while the run is in progress."""
     failed: bool = False
 
     @property
     def under_way(self) -> bool:
+        """Return whether the run is still in progress."""
         return self.outcome is None

@@ -12,15 +12,15 @@ from attrs import evolve, frozen
 
 from etcdmesos.etcd.members import Fsyncs
 
-READ_EVERY = 10.0
-"""Seconds between two readings of the totals."""
-SLOW = 0.1
-"""Seconds per fsync, on average: etcd's default heartbeat interval."""
-SLOW_FOR = 6
-"""A disk is slow once so many intervals in a row reach SLOW."""
-FAST = 0.05
-FAST_FOR = 3
-"""A disk is fast while the last FAST_FOR intervals are below FAST."""
+READ_INTERVAL_SECONDS = 10.0
+"""The time between two readings of the totals."""
+SLOW_FSYNC_SECONDS = 0.1
+"""A mean fsync duration from this value up is slow.  It is etcd's default heartbeat interval."""
+SLOW_INTERVALS = 6
+"""A disk becomes slow after this many slow intervals in a row."""
+FAST_FSYNC_SECONDS = 0.05
+FAST_INTERVALS = 3
+"""A disk is fast while this many of the latest intervals are all below FAST_FSYNC_SECONDS."""
 
 
 @frozen(kw_only=True)
@@ -33,35 +33,41 @@ class Disk:
     intervals: tuple[Fsyncs, ...] = ()
     """The differences between the last readings, oldest first.  None of them is empty."""
     slow: bool = False
-    """It became slow, and has not been fast since."""
+    """Whether the disk became slow, and has not been fast since."""
 
     def seeing(self, totals: Fsyncs, now: float) -> Self:
-        """This disk after `totals` were read at `now`."""
-        read, before = evolve(self, read_at=now + READ_EVERY, totals=totals), self.totals
+        """Return the disk's state after a new reading of etcd's fsync totals."""
+        read, before = evolve(self, read_at=now + READ_INTERVAL_SECONDS, totals=totals), self.totals
         if before is None:
             return read
         new = Fsyncs(count=totals.count - before.count, seconds=totals.seconds - before.seconds)
         if new.count <= 0 or new.seconds < 0:
             return read  # no fsync has finished, or etcd has restarted
-        read = evolve(read, intervals=(*self.intervals, new)[-SLOW_FOR:])
-        lasting = sum(one.mean >= SLOW for one in read.intervals) == SLOW_FOR
+        read = evolve(read, intervals=(*self.intervals, new)[-SLOW_INTERVALS:])
+        lasting = (
+            sum(interval.mean >= SLOW_FSYNC_SECONDS for interval in read.intervals)
+            == SLOW_INTERVALS
+        )
         return evolve(read, slow=lasting or (self.slow and not read.fast))
 
     @property
     def still_slow(self) -> bool:
-        """Whether it is slow, and its last interval shows no recovery."""
-        return self.slow and self.intervals[-1].mean >= SLOW
+        """Return whether the disk is slow, and its last interval shows no recovery."""
+        return self.slow and self.intervals[-1].mean >= SLOW_FSYNC_SECONDS
 
     @property
     def fast(self) -> bool:
-        """Whether it is known to be fast.  A disk can be neither slow nor fast."""
-        return sum(one.mean < FAST for one in self.intervals[-FAST_FOR:]) == FAST_FOR
+        """Return whether the disk is known to be fast.  It can be neither slow nor fast."""
+        return (
+            sum(interval.mean < FAST_FSYNC_SECONDS for interval in self.intervals[-FAST_INTERVALS:])
+            == FAST_INTERVALS
+        )
 
     @property
     def latency(self) -> float | None:
-        """The mean of the recent intervals, in seconds per fsync; None if there is none yet.
+        """Return the mean seconds per fsync over the recent intervals, or None if there are none.
 
         Each interval has the same weight, although a fast one has many more fsyncs.
         """
-        means = [one.mean for one in self.intervals]
+        means = [interval.mean for interval in self.intervals]
         return sum(means) / len(means) if means else None

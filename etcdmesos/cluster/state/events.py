@@ -48,14 +48,19 @@ from etcdmesos.statemachine.step import TimerFired as TimerFired
 
 @frozen(kw_only=True)
 class LeadershipGained(Event):
-    """This scheduler leads: it was elected, or has reconnected within the session in which it was.
-    A record that is read from now on is up to date."""
+    """This scheduler leads: it was elected, or has reconnected within the session that elected it.
+
+    A record that is read from now on is up to date.
+    """
 
 
 @frozen(kw_only=True)
 class LeadershipSuspended(Event):
-    """ZooKeeper does not confirm the session at the moment.  No other scheduler is elected before
-    it has expired; LeadershipGained or LeadershipLost follows."""
+    """ZooKeeper does not confirm the session at the moment.
+
+    No other scheduler is elected before the session expires.  LeadershipGained or LeadershipLost
+    follows.
+    """
 
     reason: str
 
@@ -76,7 +81,7 @@ class SchedulersSeen(Event):
 
 @frozen(kw_only=True)
 class LeaderSeen(Event):
-    """Another scheduler leads, by the name of `holder`; "" if none does."""
+    """The scheduler named `holder` leads, and this one stands by.  `holder` is "" if none leads."""
 
     holder: str
 
@@ -90,8 +95,10 @@ class EndingsRead(Event):
 
 @frozen(kw_only=True)
 class RecordExposed(Event):
-    """Other users of ZooKeeper can change the record, and `reason` is why that could not be ended;
-    "" once it is protected."""
+    """Other users of ZooKeeper can change the record.
+
+    `reason` says why the record could not be protected.  It is "" once the record is protected.
+    """
 
     reason: str
 
@@ -107,18 +114,20 @@ class Subscribed(Event):
     framework_id: str
     master: str
     principal_refused: bool = False
-    """The subscription has no principal, as the framework was registered without one."""
+    """Whether the subscription has no principal, as the framework was registered without one."""
 
 
 @frozen(kw_only=True)
 class Disconnected(Event):
-    """The subscription failed or was lost: refused, cut, silent for too long, or no master is
-    known."""
+    """The subscription failed or was lost.
+
+    The connection was refused, closed or silent for too long, or no master is known.
+    """
 
     ends = c.Subscribe
     reason: str
     not_ready: bool = False
-    """The master is still starting, and will accept schedulers in a moment."""
+    """Whether the master is still starting, and will accept schedulers in a moment."""
 
 
 @frozen(kw_only=True)
@@ -131,21 +140,21 @@ class FrameworkRefused(Event):
 
 @frozen(kw_only=True)
 class OffersReceived(Event):
-    """New offers; each is valid until it is used, declined or rescinded."""
+    """Mesos sent new offers.  Each is valid until it is used, declined or rescinded."""
 
     offers: tuple[Offer, ...]
 
 
 @frozen(kw_only=True)
 class OfferRescinded(Event):
-    """This offer is void."""
+    """Mesos has withdrawn this offer."""
 
     offer_id: str
 
 
 @frozen(kw_only=True)
 class TaskUpdated(Event):
-    """A status update or an answer to RECONCILE."""
+    """Mesos sent a task's status, as an update or as an answer to RECONCILE."""
 
     status: TaskStatus
 
@@ -159,22 +168,25 @@ class InverseOffersReceived(Event):
 
 @frozen(kw_only=True)
 class InverseOfferRescinded(Event):
-    """An inverse offer is void: the maintenance was changed or cancelled, the schedule was posted
-    again, the offer was not answered in time, or our tasks have left."""
+    """Mesos has withdrawn an inverse offer.
+
+    The maintenance was changed or cancelled, the schedule was posted again, the offer was not
+    answered in time, or our tasks have left.
+    """
 
     offer_id: str
 
 
 @frozen(kw_only=True)
 class AgentLost(Event):
-    """FAILURE without an executor: the agent was removed or its health check timed out."""
+    """Mesos sent FAILURE for an agent, which was removed or failed its health check."""
 
     agent_id: str
 
 
 @frozen(kw_only=True)
 class ExecutorLost(Event):
-    """FAILURE with an executor: it ended, with this wait status."""
+    """Mesos sent FAILURE for an executor, which exited with this wait status."""
 
     agent_id: str
     executor_id: str
@@ -183,7 +195,7 @@ class ExecutorLost(Event):
 
 @frozen(kw_only=True)
 class ExecutorSaid(Event):
-    """A framework message from an executor."""
+    """An executor sent a framework message."""
 
     agent_id: str
     executor_id: str
@@ -207,17 +219,20 @@ class MaintenanceRead(Event):
     ends = c.ReadMaintenance
     machines: tuple[MachineWindow, ...]
     wall_clock: float | None = None
-    """Unix time at 0 on the controller's own clock, as it is now; None: as before."""
+    """The current value for `Settings.wall_clock`, or None to keep the previous one."""
 
 
 @frozen(kw_only=True)
 class LastWordsRead(Event):
-    """The answer to ReadLastWords; `member` and `status` are the command's."""
+    """The answer to ReadLastWords: the end of an exited executor's stderr.
+
+    `member` and `status` are copied from the command.
+    """
 
     member: str
     status: TaskStatus
     text: str
-    """One line; "" if it wrote nothing."""
+    """One line of text, or "" if the executor wrote nothing."""
 
 
 # etcd
@@ -231,7 +246,7 @@ class MemberProbed(Event):
     member: str
     health: MemberHealth
     fsyncs: Fsyncs | None = field(default=None, repr=False)
-    """The totals since its etcd started; None if they were not read."""
+    """The fsync totals since the member's etcd started, or None if they were not read."""
 
 
 @frozen(kw_only=True)
@@ -255,7 +270,7 @@ class MembersListed(Event):
 
 @frozen(kw_only=True)
 class OutsidersFound(Event):
-    """The answer to FindOutsiders."""
+    """The answer to FindOutsiders: the members and the health of the external cluster."""
 
     ends = c.FindOutsiders
     cluster: FoundCluster
@@ -263,7 +278,7 @@ class OutsidersFound(Event):
 
 @frozen(kw_only=True)
 class MemberDefragmented(Event):
-    """The answer to Defragment: the member has done it."""
+    """The answer to Defragment: the member has defragmented its database."""
 
     ends = c.Defragment
     sizes: Defragmented
@@ -280,13 +295,13 @@ class WritesStopped(Event):
 
 @frozen(kw_only=True)
 class MembersHashed(Event):
-    """The answer to HashMembers, by member name."""
+    """The answer to HashMembers.  The mappings are keyed by member name."""
 
     ends = c.HashMembers
     cluster_id: str
     hashes: Mapping[str, DataHash]
     failures: Mapping[str, str] = {}
-    """Why the others have no hash."""
+    """Why each of the other members returned no hash."""
     positions: Mapping[str, Position] = {}
 
 
@@ -295,14 +310,14 @@ class MembersHashed(Event):
 
 @frozen(kw_only=True)
 class CertificateSigned(Event):
-    """Certificate and authorities are in PEM."""
+    """The answer to SignCertificate.  `certificate` and the CAs in `authorities` are in PEM."""
 
     ends = c.SignCertificate
     task_id: str
     certificate: str
     authorities: str
     until: float
-    """When it expires (Unix time)."""
+    """When the certificate expires (Unix time)."""
 
 
 # Backups
@@ -315,7 +330,7 @@ class RestorableChecked(Event):
     ends = c.CheckRestorable
     catalogue: Catalogue
     logs: Mapping[str, tuple[Extent, ...]] = {}
-    """For the backups in the command: the runs of their usable segments."""
+    """The unbroken runs of usable log segments of each backup in the command, by backup name."""
     fault: Fault | None = None
 
 
@@ -325,12 +340,12 @@ class LogsListed(Event):
 
     ends = c.ListLogs
     logs: Mapping[str, tuple[Extent, ...]]
-    """By backup: the runs of its segments."""
+    """The unbroken runs of log segments of each backup, by backup name."""
 
 
 @frozen(kw_only=True)
 class CatalogueRead(Event):
-    """The backups at the target."""
+    """The answer to ReadCatalogue: the list of backups at the target."""
 
     ends = c.ReadCatalogue
     catalogue: Catalogue
@@ -343,6 +358,7 @@ class UploadPrepared(Event):
     name: str
     taken_at: float
     way: UploadTarget
+    """Where and how the executor uploads the snapshot."""
 
 
 @frozen(kw_only=True)
@@ -365,7 +381,7 @@ class BackupDrilled(Event):
 
 @frozen(kw_only=True)
 class BackupChecked(Event):
-    """The backup named by `source` was read back, and is sound."""
+    """The backup named by `source` was read back, and is intact."""
 
     ends = c.CheckBackup
     source: Source
@@ -379,7 +395,7 @@ class BackupDamaged(Event):
     ends = c.CheckBackup
     source: Source
     name: str
-    """"" if there is no such backup."""
+    """The backup's name, or "" if there is no such backup."""
     reason: str
     """The rest of a sentence that begins with the name."""
     sound_until: int = 0
@@ -400,17 +416,19 @@ class SnapshotPublished(Event):
 
 @frozen(kw_only=True)
 class ChangesFound(Event):
-    """It is known how far the change log extends a snapshot of that cluster."""
+    """The answer to FindChanges or FindStoredChanges: how far the change log extends a snapshot."""
 
     cluster_id: str
     found: Continuation
 
     @property
     def after(self) -> int:
+        """Return the snapshot's revision, which matches this event to its command."""
         return self.found.after
 
     @property
     def ends(self) -> type[c.Command]:  # type: ignore[override]
+        """Return the type of the command that this event answers."""
         return c.FindStoredChanges if self.found.stored else c.FindChanges
 
 
@@ -429,32 +447,32 @@ class ChangesPublished(Event):
 
 @frozen(kw_only=True)
 class StopAsked(Event):
-    """This scheduler has to exit; the cluster runs on without it."""
+    """This scheduler has to exit.  The cluster keeps running without it."""
 
 
 @frozen(kw_only=True)
 class OperatorAsked(Event):
-    """Base of the operator's requests over the admin interface.
+    """The base class of the operator's requests through the admin API.
 
-    Each is answered by one AnswerOperator with its number.  The fields of its kinds are the
-    request's parameters; those with a default are optional.
+    Each is answered by one AnswerOperator with the same `number`.  The fields of a subclass are the
+    request's parameters.  Those with a default are optional.
     """
 
     number: int
     by: str = ""
-    """The name that goes with the token; "" if it has none."""
+    """The name that belongs to the operator's admin token, or "" if the token has none."""
 
 
 @frozen(kw_only=True)
 class UninstallAsked(OperatorAsked):
-    """End the cluster of this name: its tasks and its framework."""
+    """Uninstall the cluster of this name: kill its tasks and remove its framework."""
 
     cluster: str
 
 
 @frozen(kw_only=True)
 class PauseAsked(OperatorAsked):
-    """Leave the cluster alone for this many seconds; 0: until it is resumed."""
+    """Change nothing for this many seconds or, with 0, until the operator resumes."""
 
     seconds: int = 0
     reason: str = ""
@@ -474,7 +492,7 @@ class ResumeAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class ReplaceAsked(OperatorAsked):
-    """Replace `member`, which may be healthy; with `undo`, keep it after all."""
+    """Replace `member`, which may be healthy.  With `undo`, cancel its replacement."""
 
     member: str
     undo: bool = False
@@ -482,15 +500,14 @@ class ReplaceAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class RestartAsked(OperatorAsked):
-    """Restart `member` on its data in a new task."""
+    """Restart `member` with its data, in a new task."""
 
     member: str
 
 
 @frozen(kw_only=True)
 class RolloutAsked(OperatorAsked):
-    """Start, pause, resume, stop or undo a rollout, which updates members that differ from the
-    present flags."""
+    """Start, pause, resume, stop or undo a rollout, which updates members to the current flags."""
 
     action: str
     without_backup: bool = False
@@ -505,34 +522,36 @@ class ResizeAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class MoveLeaderAsked(OperatorAsked):
-    """Make `member` the leader of etcd; "" for any other than the present one."""
+    """Make `member` the leader of etcd.  With "", any member but the current leader will do."""
 
     member: str = ""
 
 
 @frozen(kw_only=True)
 class MoveInAsked(OperatorAsked):
-    """Have members here take the place of all that run outside."""
+    """Replace all external members with members on Mesos."""
 
 
 @frozen(kw_only=True)
 class MoveOutAsked(OperatorAsked):
-    """Have members outside take the place of those here; `member`, NAME=PEER_URL, is the next one
-    that the operator will start."""
+    """Replace the members on Mesos with external members.
+
+    `member` is the external member that the operator will start next, as NAME=PEER_URL.
+    """
 
     member: str = ""
 
 
 @frozen(kw_only=True)
 class ReseedAsked(OperatorAsked):
-    """Start a new cluster from `member`; "" for the best survivor."""
+    """Start a new cluster from the data of `member` or, with "", of the best survivor."""
 
     member: str = ""
 
 
 @frozen(kw_only=True)
 class DeclareDeadAsked(OperatorAsked):
-    """Count `members` as dead, as Mesos can no longer tell."""
+    """Treat `members` as dead, because Mesos can no longer tell whether they run."""
 
     members: tuple[str, ...]
 
@@ -544,7 +563,7 @@ class CancelRestoreAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class ReleaseAsked(OperatorAsked):
-    """Delete the data that is kept of these former members."""
+    """Delete the kept data of these former members."""
 
     members: tuple[str, ...]
 
@@ -575,8 +594,11 @@ class BackupAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class RestoreKeysAsked(OperatorAsked):
-    """A client is about to restore the keys below `prefix` itself: take a backup.  With a `result`
-    it has finished.  The other fields are only for the history."""
+    """Take a backup, because a client is about to restore the keys below `prefix` itself.
+
+    With a `result`, the client reports that it has finished.  The other fields are only for the
+    history.
+    """
 
     prefix: str
     exact: bool = False
@@ -595,8 +617,10 @@ class DefragAsked(OperatorAsked):
 @frozen(kw_only=True)
 class RestoreAsked(OperatorAsked):
     """Restore a lost cluster from `source`: latest, a backup's name or address, or file:///path.
-    With `older`, the one before the newest may be used if that is damaged; with `over_living`, the
-    cluster may be alive."""
+
+    With `older`, an older backup may be used if the newest is damaged.  With `over_living`, the
+    cluster may still be running, and is rolled back.
+    """
 
     source: str = LATEST
     older: bool = False

@@ -10,10 +10,10 @@ from typing import NamedTuple, Self
 
 from attrs import evolve, frozen
 
-SAMPLE_EVERY = 10.0
-SHORTEST = 30.0
-LONGEST = 600.0
-"""Seconds.  Growth is measured over a period between these two."""
+SAMPLE_INTERVAL_SECONDS = 10.0
+MIN_PERIOD_SECONDS = 30.0
+MAX_PERIOD_SECONDS = 600.0
+"""Growth is measured over a period between these two limits."""
 
 
 class Sample(NamedTuple):
@@ -30,21 +30,25 @@ class Growth:
     samples: tuple[Sample, ...] = ()
 
     def seeing(self, in_use: int, now: float) -> Self:
-        """This growth after a probe at `now`."""
-        if self.samples and now < self.samples[-1].at + SAMPLE_EVERY:
+        """Return the samples after a probe found `in_use` bytes, unless the last is too recent."""
+        if self.samples and now < self.samples[-1].at + SAMPLE_INTERVAL_SECONDS:
             return self
-        recent = (sample for sample in self.samples if now - sample.at <= LONGEST)
+        recent = (sample for sample in self.samples if now - sample.at <= MAX_PERIOD_SECONDS)
         return evolve(self, samples=(*recent, Sample(now, in_use)))
 
     @property
     def rate(self) -> float | None:
-        """Bytes per second, never negative; None until there are enough samples.
+        """Return the growth in bytes per second (at least 0), or None without enough samples.
 
         It is measured from the lowest sample, so that a compaction or a defragmentation does not
         hide the growth that follows it.
         """
-        earlier = [one for one in self.samples if self.samples[-1].at - one.at >= SHORTEST]
+        earlier = [
+            sample
+            for sample in self.samples
+            if self.samples[-1].at - sample.at >= MIN_PERIOD_SECONDS
+        ]
         if not earlier:
             return None
-        lowest, last = min(reversed(earlier), key=lambda one: one.in_use), self.samples[-1]
+        lowest, last = min(reversed(earlier), key=lambda sample: sample.in_use), self.samples[-1]
         return max(0.0, (last.in_use - lowest.in_use) / (last.at - lowest.at))

@@ -1,4 +1,4 @@
-"""TODO."""
+"""The in-memory state of leftovers: former members whose data is kept (`record.Leftover`)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ class LeftoverView:
 
     report: Report | None = None
     sent_at: float | None = None
-    """When the present order was last sent; None if it never was."""
+    """When the current command was last sent to the executor, or None if it never was."""
     holds: int = 0
-    """How many orders to stop etcd it has not confirmed."""
+    """How many commands to stop etcd the executor has not confirmed."""
     ended_at: float = 0.0
+    """When this scheduler saw the task exit."""
     ask_at: float = 0.0
-    """When to ask Mesos for the task's state (again)."""
+    """When to ask Mesos for the task's state."""
     upload_at: float = 0.0
+    """The earliest time for the next attempt to upload the leftover's snapshot."""
     failed_uploads: int = 0
     upload_failure: str = ""
     export: Sending = Sending.UNDER_WAY
-    """The state of the copy of its snapshot from its volume into its sandbox."""
+    """The progress of copying the snapshot from the leftover's volume into its sandbox."""

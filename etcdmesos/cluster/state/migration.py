@@ -1,6 +1,6 @@
-"""The record stores these values about external members, and about a move into or out of Mesos.
+"""The state of external members, and of a move into or out of Mesos.
 
-All times are Unix times.
+All but `AdoptionView` is saved in the record, with Unix times.
 """
 
 from __future__ import annotations
@@ -60,11 +60,11 @@ class Move:
 
 @frozen(kw_only=True)
 class AdoptionView:
-    """The last look at it."""
+    """The last inspection of the external cluster that -adopt names.  It is not saved."""
 
     found: FoundCluster | None = None
     found_at: float = 0.0
     failure: str = ""
-    """Why nothing was found."""
+    """Why the cluster was not found."""
     failed_learners: int = 0
     """How many learners in a row failed to take the place of an external member."""

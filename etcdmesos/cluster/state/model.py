@@ -1,7 +1,9 @@
-"""The controller's whole state, as one frozen value.  Nothing in here decides.
+"""The model is the scheduler's whole state, as one immutable value.  It makes no decisions.
 
-Only `record` outlives the process; everything else was observed since it started, and another
-scheduler observes it anew.  Mappings are never changed in place.
+Only `Model.record` is saved.  Everything else was observed since the process started, and the next
+scheduler has to observe it again.  Mappings are never changed in place.
+
+Times are seconds on the controller's monotonic clock, unless a docstring says Unix time.
 """
 
 from __future__ import annotations
@@ -42,99 +44,116 @@ from etcdmesos.statemachine.context import Stateful, StepContext
 V = TypeVar("V")
 
 TAKES_ORDERS = (TaskState.STARTING, TaskState.RUNNING)
-"""Task states in which an executor takes orders."""
+"""In these task states, an executor is running and can receive commands."""
 
 
 @frozen(kw_only=True)
 class Leadership:
-    """Whether this scheduler leads, and so may act.  Without an election it always does."""
+    """The result of the election.  Only the leading scheduler may act."""
 
     held: bool = True
+    """Whether this scheduler leads.  Without an election, it always does."""
     holder: str = ""
     """The name of the scheduler that leads, while this one stands by."""
     reason: str = ""
     """Why this scheduler does not lead."""
     epoch: int = 0
-    """The epoch that this process has claimed in the record; 0: none yet."""
+    """The epoch that this process has claimed in the record, or 0 before its first claim.
+
+    Each scheduler that takes over saves a higher epoch.
+    """
 
 
 @frozen(kw_only=True)
 class StoreLink:
-    """What is known of the record store."""
+    """The state of loading and saving the record."""
 
     loaded: bool = False
-    """The record in the model is the stored one."""
+    """Whether the record in the model is the stored one."""
     stale: bool = False
-    """The answer under way was requested before this scheduler led, so it may be out of date."""
+    """Whether the read in progress began before this scheduler led, and so may be out of date."""
     unreadable: bool = False
-    """The stored record can't be read, and the operator allowed to put it aside."""
+    """Whether the stored record is unreadable, and the operator has allowed putting it aside."""
     rebuilding: bool = False
-    """There is no usable record, and the operator allowed to rebuild it."""
+    """Whether there is no usable record, and the operator has allowed rebuilding it."""
     load_at: float = 0.0
+    """When to read the record next."""
     reason: str = ""
-    """Why it is not loaded."""
+    """Why the record is not loaded."""
     doubtful: bool = False
-    """The save that claims our epoch failed: a record with that epoch may be another
-    scheduler's."""
+    """Whether the save that claims our epoch failed.  If so, a stored record with that epoch may be
+    another scheduler's."""
     saves_failed: int = 0
     """How many saves failed in a row, each soon after the record was read again."""
 
 
 @frozen(kw_only=True)
 class MesosLink:
-    """Our subscription to the master, and the tasks that it has not reported on yet."""
+    """Our subscription to the Mesos master, and the timers of the calls that depend on it."""
 
     number: int = 0
-    """Goes up by one with every subscription of this scheduler."""
+    """Increases with each subscription, so that replies for an earlier one can be ignored."""
     subscribed: bool = False
     since: float = 0.0
     """When we subscribed."""
     removed: bool = False
-    """The master has removed our framework, and with it every task."""
+    """Whether the master has removed our framework, and with it every task."""
     subscribe_at: float = 0.0
+    """The earliest time for the next attempt to subscribe."""
     failures: int = 0
-    """Attempts to subscribe that failed in a row."""
+    """How many attempts to subscribe have failed in a row."""
     not_ready_since: float | None = None
-    """Since when every attempt has met a master that is still starting."""
+    """Since when every attempt has found that the master is still starting."""
     principal_refused: bool = False
-    """The subscription has no principal, although one was given: the framework was registered
-    without one, and Mesos does not change that."""
+    """Whether the subscription lacks the configured principal.  The framework was registered
+    without one, and Mesos cannot add it later."""
     master: str = ""
+    """The master's address, as host:port."""
     reason: str = ""
     """Why there is no subscription."""
     unaccounted: frozenset[str] = frozenset()
-    """Recorded tasks that Mesos has not reported on in this subscription."""
+    """The IDs of tasks whose state we still have to learn from Mesos in this subscription."""
     unacknowledged: Mapping[str, TaskStatus] = {}
-    """Updates that came while the record was not in hand, by their uuid."""
+    """The status updates that arrived while this scheduler could not change the record, by UUID.
+
+    They are acknowledged once it can.  Until then, Mesos would resend them to the next scheduler.
+    """
     reconcile_at: float = 0.0
+    """When to ask Mesos about the tasks in `unaccounted` (explicit reconciliation)."""
     reconcile_wait: float = 0.0
+    """The current delay between explicit reconciliations."""
     reconcile_all_at: float = 0.0
+    """When to ask Mesos about all tasks (implicit reconciliation)."""
     reconcile_away_at: float = 0.0
+    """When to ask Mesos again about the record's unreachable tasks."""
     reconcile_away_wait: float = 0.0
-    """When to ask again about recorded tasks out of reach, and how long to wait after that."""
+    """The current delay between those requests."""
     state: MasterState | None = None
     """The master's state as last read in this subscription."""
     record_check_until: float | None = None
-    """The check for an outdated record times out then.  It is None before the check starts."""
+    """When the check for an outdated record times out, or None before the check starts."""
     read_state_at: float = 0.0
+    """The earliest time to read the master's state again."""
     state_wait: float = 0.0
-    """The last wait between two readings; 0: there was none."""
+    """The last delay between two reads of the master's state, or 0 if there was none."""
     ask_why_at: float | None = None
-    """When it is read to tell why no place is found; None while none is wanted."""
+    """When to read the master's state in order to explain why no agent has room for a member.
+
+    The value is None while no member needs an agent.
+    """
     suppressed: bool | None = False
-    """Whether the master was asked to send no offers; None if that call failed, so it is
-    unknown."""
+    """Whether the master was asked to send no offers.  None means unknown: the call failed."""
     suppress_at: float = 0.0
     """When to suppress or revive offers again, after a failed attempt."""
 
     def asking_for(self, task_ids: Iterable[str], now: float) -> Self:
-        """Have Mesos asked how these tasks are."""
+        """Return this link with a reconciliation of these tasks due at `now`."""
         return evolve(self, unaccounted=self.unaccounted.union(task_ids), reconcile_at=now)
 
 
 @frozen(kw_only=True)
 class HeldOffer:
-    """An offer that we have held since `since`."""
+    """An offer that we have neither used nor declined.  It arrived at `since`."""
 
     offer: Offer
     since: float
@@ -145,17 +164,22 @@ class MemberView:
     """The results of probing one member."""
 
     latest: MemberHealth | None = None
+    """The status from the last successful probe, which arrived at `latest_at`."""
     latest_at: float = 0.0
     moved_at: float = 0.0
-    """When it had last applied more entries than before."""
+    """When the member's applied index last changed, or the member answered after a silence."""
     previous: MemberHealth | None = None
+    """The status before `latest`."""
     leaderless_since: float | None = None
-    """Since when all its answers have named no leader."""
+    """Since when the member has reported no leader in every answer."""
     failing_since: float | None = None
+    """Since when every probe has failed, or None if the last one succeeded."""
     failure: str = ""
+    """Why the last probe failed."""
     refusal: str = ""
-    """Its error, if it refuses to report its status: so it is alive, but no more is known."""
+    """The member's error if it refuses to report its status.  It is alive, but no more is known."""
     probe_at: float = 0.0
+    """When to probe the member next."""
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
 
@@ -165,25 +189,26 @@ NEVER_PROBED = MemberView()
 
 @frozen(kw_only=True)
 class ProgressView:
-    """The results of trying whether etcd commits writes."""
+    """The results of the write probe, which tests whether a quorum commits writes."""
 
     made_at: float | None = None
+    """When the probe last succeeded, or None if it never has."""
     lost_at: float = -1.0
-    """When too many members had ended for a quorum; earlier successes mean nothing any more."""
+    """When too many members had exited for a quorum.  Earlier successes no longer count."""
     failing_since: float | None = None
     failure: str = ""
     probe_at: float = 0.0
     tries: int = 0
-    """Selects the member to ask: another one after each failure."""
+    """Selects the member to probe.  It increases after each failure, so that another is tried."""
     made_by: str = ""
     """The member through which the last write was committed."""
     user_token: str = field(default="", repr=False)
-    """The token of etcd's user that was used for it."""
+    """The etcd authentication token that was used for that write."""
 
 
 @frozen(kw_only=True)
 class KillAsked:
-    """A task that Mesos was asked to kill, and when to ask again."""
+    """A task that Mesos was asked to kill, and when to repeat the request."""
 
     agent_id: str
     executor_id: str
@@ -192,49 +217,49 @@ class KillAsked:
 
 @frozen(kw_only=True)
 class Questioned:
-    """How often an executor was asked to describe its copy, and when to ask again."""
+    """How often an executor was asked to describe its copy of the data, and when to ask again."""
 
     times: int = 0
     again_at: float = 0.0
 
 
 QUESTIONS = 2
-"""An executor that does not answer so many is of an earlier version."""
+"""An executor that ignores this many requests is assumed to be of an earlier version."""
 
 
 @frozen(kw_only=True)
 class RestartView:
-    """How often a member was restarted on its data."""
+    """The restarts of one member with its own data."""
 
     tries: int = 0
     at: float = 0.0
-    """When it was restarted last."""
+    """When the member was last restarted."""
     again_at: float = 0.0
     """The earliest time for the next restart."""
     planned: bool = False
-    """The scheduler had stopped it for that restart."""
+    """Whether the scheduler had stopped the member for that restart."""
     quorum_served: bool = False
-    """A quorum has served since that restart, so a later outage has another cause."""
+    """Whether a quorum has served since that restart.  If so, a later outage has another cause."""
 
 
 @frozen(kw_only=True)
 class Look:
-    """The search for a member's data after an executor did not find it."""
+    """The repeated search for a member's data, after an executor did not find it."""
 
     since: float
     """When this scheduler learned that the data is missing."""
     missed_at: float = -math.inf
-    """When an executor last reported that."""
+    """When an executor last reported that the data is missing."""
     due_at: float
-    """When to look again."""
+    """When to search again."""
 
 
 @frozen(kw_only=True)
 class MembershipView:
-    """What is known about etcd's member list, and about the change under way."""
+    """etcd's member list, and the attempts at the membership change that is in progress."""
 
     listing: MemberList | None = None
-    """The list after the last change, confirmed by a quorum; None if it has to be read (again)."""
+    """The member list since the last change, confirmed by a quorum.  None means it must be read."""
     cluster_version: str = ""
     """etcd's cluster version, which came with the last list; "" if it is not known."""
     look_at: float = 0.0
@@ -242,23 +267,23 @@ class MembershipView:
     ask_at: float = 0.0
     """The earliest time for the next request."""
     failures: int = 0
-    """How many attempts at the present change failed or were not answered, in a row."""
+    """How many attempts in a row at the current change failed or got no answer."""
     failure: str = ""
-    """The error of the last one."""
+    """Why the last attempt failed."""
     unsettled_since: float | None = None
-    """Since when etcd has refused the present change because its members have not been connected
+    """Since when etcd has refused the current change because its members have not been connected
     for long enough.  For a while, such refusals do not count as failures."""
 
 
 @frozen(kw_only=True)
 class HandoverView:
-    """The handover of etcd's leadership to another member."""
+    """The transfer of etcd's leadership to another member."""
 
     member: str = ""
     tries: int = 0
-    """Attempts that failed in a row."""
+    """How many attempts have failed in a row."""
     done_at: float | None = None
-    """When the last one succeeded."""
+    """When a transfer last succeeded."""
 
 
 @frozen(kw_only=True)
@@ -268,75 +293,82 @@ class MaintenanceView:
     schedule: tuple[MachineWindow, ...] = ()
     """The maintenance schedule as last read."""
     schedule_at: float = 0.0
-    """When it was last read."""
+    """When the schedule was last read."""
     inverse_offers: Mapping[str, InverseOffer] = {}
-    """By id: Mesos' requests that our tasks leave an agent."""
+    """Mesos' requests that our tasks leave an agent, by offer ID."""
     read_at: float = 0.0
     """When to read the schedule again."""
     doubtful_since: float = 0.0
-    """When inverse offers last became void: Mesos may be about to send them again."""
+    """When inverse offers last became invalid.  Mesos may be about to send them again."""
 
 
 @frozen(kw_only=True)
 class QuorumWatch:
-    """Since when quorum has been lost without a break."""
+    """A loss of quorum that this scheduler has observed continuously from `since` on."""
 
     since: float
     seen_at: float
-    """When that was last checked."""
+    """When the scheduler last saw that quorum is still lost."""
     reached_since: float | None = None
-    """Since when a member has been in reach without a break; None while none is."""
+    """Since when some member has been continuously reachable, or None while none is."""
     majority_since: float | None = None
     """Since when the executors of a majority have been reachable; None while they are not."""
 
     @property
     def waiting_since(self) -> float:
-        """From when -reseed-timeout counts.  After a cut that hid all members the first one to be
-        back has only just begun to miss the others."""
+        """Return the time from which -reseed-timeout counts.
+
+        If a partition hid all members, the count restarts when the first one is reachable again,
+        because the others may be about to return too.
+        """
         return self.since if self.reached_since is None else self.reached_since
 
 
 @frozen(kw_only=True)
 class OrderSent:
-    """The last order to an executor, and when to repeat it if there is no answer."""
+    """The last command to an executor, and when to repeat it if there is no answer."""
 
     order: Order
     since: float
-    """When it was first sent."""
+    """When the command was first sent."""
     again_at: float
 
 
 @frozen(kw_only=True)
 class ReseedView:
-    """This scheduler's progress in the present stage of a reseed."""
+    """This scheduler's progress in the current stage of a reseed."""
 
     stage: tuple[int, ReseedStage] | None = None
-    """The generation and the stage."""
+    """The generation and the stage that the other fields refer to."""
     since: float = 0.0
-    """Since when this scheduler has watched it without a break."""
+    """Since when this scheduler has continuously observed that stage."""
     seen_at: float = 0.0
+    """When the scheduler last checked the stage.  A long gap restarts `since`."""
     sent: Mapping[str, OrderSent] = {}
-    """By task id."""
+    """The last command to each executor, by task ID."""
     uploaded: str = ""
-    """The undo backup that was verified in this stage."""
+    """The name of the undo backup that was verified in this stage."""
     upload_failure: str = ""
     """Why the upload of the undo backup failed."""
 
 
 @frozen(kw_only=True)
 class OperatorTask:
-    """The progress of a one-time task: -uninstall, -forget-cluster or -rebuild-record, or the
-    operator's request for one of the first two."""
+    """The progress of a one-time task: -uninstall, -forget-cluster or -rebuild-record.
+
+    The operator can also request the first two through the admin API.
+    """
 
     failure: str = ""
     """Why the last attempt failed."""
     tries: int = 0
-    """Selects the member to ask for etcd's list: another one each time."""
+    """Selects the member to ask for etcd's member list, so that each attempt asks another."""
     read: frozenset[str] = frozenset()
+    """The members whose data has been read for a rebuild of the record."""
     read_at: float = 0.0
-    """The members whose data a rebuild has read, and when that last changed."""
+    """When `read` last changed."""
     forgetting: bool = False
-    """The operator asked for the record to be put aside."""
+    """Whether the operator has asked for the record to be put aside."""
 
 
 @frozen(kw_only=True)
@@ -349,92 +381,116 @@ class Counters:
 
 @frozen(kw_only=True, slots=False)
 class Model(Stateful):
-    """Everything the controller knows."""
+    """Everything that the controller knows."""
 
     settings: Settings
+    """The settings that are in effect."""
     flags: Settings | None = None
-    """The settings by the flags, while `settings` are former ones because a rollout is undone."""
+    """The settings from the command line, while `settings` has earlier ones to undo a rollout.
+
+    Otherwise the value is None.
+    """
     phase_since: float = 0.0
+    """When the cluster entered its current phase."""
     record: Record
-    """Nothing may be done by it until `store.loaded`; a standby only shows what it last read."""
+    """The saved state.  Nothing may act on it before `store.loaded`; a standby only displays it."""
     leadership: Leadership = Leadership()
     store: StoreLink = StoreLink()
     schedulers: tuple[Contender, ...] = ()
     """The active scheduler, then the standbys; empty if unknown.  No decision depends on it."""
     exposure: str = ""
-    """Why the record could not be protected from other users of ZooKeeper."""
+    """Why the record could not be protected from other users of ZooKeeper; "" if it is
+    protected."""
     uncertified: str = ""
-    """Why the last request of a member for a certificate failed."""
+    """Why the last certificate request from a member failed."""
     certificates: Mapping[str, CertificateView] = {}
-    """By task id."""
+    """What each executor has reported about its certificates, by task ID."""
     mesos: MesosLink = MesosLink()
     offers: Mapping[str, HeldOffer] = {}
+    """The offers that we hold, by offer ID."""
     offer_search: OfferSearch = field(factory=OfferSearch)
     unreturned: Mapping[str, float] = {}
-    """Offers whose use or return failed, and when to decline them: the master still counts them as
-    ours."""
+    """When to decline each offer that we failed to accept or decline, by offer ID.
+
+    Until then, the master still counts the offer as ours.
+    """
     bootstrap: BootstrapView = field(factory=BootstrapView)
     tasks: Mapping[str, TaskStatus] = {}
-    """The last status of every known task."""
+    """The last status of every known task, by task ID."""
     views: Mapping[str, MemberView] = {}
+    """The results of probing each member, by member name."""
     progress: ProgressView = ProgressView()
     availability: Availability = field(factory=Availability)
     terms: Terms = field(factory=Terms)
     membership: MembershipView = MembershipView()
     handover: HandoverView = HandoverView()
     slow_leader_relieved_at: float | None = None
-    """When a leader was last asked to hand over because of its slow disk."""
+    """When an etcd leader was last asked to transfer its leadership because its disk is slow."""
     maintenance: MaintenanceView = MaintenanceView()
     places: Mapping[str, Place] = {}
-    """By member name: the places of members being added, while we hold their offers."""
+    """The placement of each member that is being added, by name, while we hold its offers."""
     out_of_reach: Mapping[str, float] = {}
-    """By task id: since when Mesos has not known whether it runs."""
+    """Since when Mesos has not known whether a task is running, by task ID."""
     gone_agents: frozenset[str] = frozenset()
-    """Agents that the operator has marked as gone for good in Mesos."""
+    """The IDs of agents that the operator has marked as permanently gone in Mesos."""
     ask_for_gone_at: float = 0.0
-    """When to ask (again) whether agents with volumes that were left have been marked so."""
+    """When to ask Mesos whether agents with former members' volumes have been marked as gone."""
     abandoned: frozenset[str] = frozenset()
-    """Of the tasks in `out_of_reach`, those whose agent has unregistered: it kills them, but their
-    ends are never reported."""
+    """The tasks in `out_of_reach` whose agent has unregistered.
+
+    Such an agent kills its tasks, but Mesos never reports that they have exited.
+    """
     apart_since: Mapping[str, float] = {}
-    """By member name: since when a voter has been cut off from the quorum that serves."""
+    """Since when a voter has been disconnected from the serving quorum, by member name."""
     joining_since: Mapping[str, float] = {}
-    """By member name: when the last learner was launched or first seen.  It stays after the
-    promotion."""
+    """When the latest learner was launched or first seen, by member name.
+
+    The entry stays after the learner is promoted.
+    """
     attempts: Attempts = field(factory=Attempts)
+    """The failed attempts to add a member."""
     restarts: Mapping[str, RestartView] = {}
-    """By member name: restarts on a member's own data."""
+    """The restarts of each member with its own data, by member name."""
     looks: Mapping[str, Look] = {}
-    """By the name of a member or former member whose data is missing."""
+    """The searches for missing data, by the name of the member or former member."""
     turned_up_at: float = -math.inf
     """When a member last returned after its data was missing, or it was declared dead."""
     kills: Mapping[str, KillAsked] = {}
-    """By task id: tasks that are being killed, and are not known to be dead."""
+    """The tasks that are being killed and are not yet known to be dead, by task ID."""
     copies: Mapping[str, CopyReport] = {}
-    """By task id: which data each executor holds."""
+    """Each executor's description of its copy of the data, by task ID."""
     questioned: Mapping[str, Questioned] = {}
-    """By task id: the requests for that."""
+    """The requests for such a description, by task ID."""
     down: Mapping[str, tuple[Down, float]] = {}
-    """By task id: why etcd does not run although its executor does, and since when."""
+    """Why etcd is not running although its executor is, and since when, by task ID."""
     lost_at: Mapping[str, float] = {}
-    """By member name: when this scheduler saw it end or become unreachable, if it has not answered
-    since."""
+    """When this scheduler saw a member exit or become unreachable, by member name.
+
+    The entry is removed when the member answers again.
+    """
     unexpected: frozenset[str] = frozenset()
-    """Tasks and members' volumes that Mesos showed before the record had launched them."""
+    """The task IDs and volume owners that Mesos has shown and that are newer than the record.
+
+    They suggest that the record is outdated.
+    """
     attempt_since: float = 0.0
-    """When this scheduler launched the first members, or took the cluster over.  The time that
-    members get to start counts from then, also after the bootstrap has ended."""
+    """When this scheduler launched the first members, or took the cluster over.
+
+    The members' start timeout counts from then, even after the bootstrap has ended.
+    """
     attempt_taken_over: bool = False
-    """Whether an earlier scheduler launched it, which may have died before it could record that a
-    member had started."""
+    """Whether an earlier scheduler launched the first members.
+
+    That scheduler may have died before it could save that a member had started.
+    """
     agent_failures: Mapping[str, AgentFailures] = {}
-    """Agents to avoid for a while, as a launch or a member failed there."""
+    """The recent failures of launches or members that make us avoid an agent, by agent ID."""
     leftover_views: Mapping[str, LeftoverView] = {}
-    """By task id."""
+    """The observations of each leftover (a former member whose data is kept), by task ID."""
     short_of: Mapping[str, Shortage] = {}
-    """By member name: why a member that ended could not be restarted on its data by the last offer
-    of its agent."""
+    """Why its agent's last offer was not enough to restart a member with its data, by name."""
     revision_saved_at: float = 0.0
+    """When `record.highest_revision` was last saved."""
     operator_task: OperatorTask = OperatorTask()
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
@@ -442,65 +498,75 @@ class Model(Stateful):
     endings: EndingsView = field(factory=EndingsView)
     checks: CheckView = field(factory=CheckView)
     follower: Follower = field(factory=Follower)
+    """The state of the change log's follower, which reads etcd's writes and stores them."""
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)
     followed: tuple[int, str] | None = None
-    """The epoch and the cluster in which the follower has caught up with a leader.  From then on
-    the backup target has nothing newer than this scheduler knows of."""
+    """The epoch and the cluster ID in which the follower has caught up with an etcd leader.
+
+    From then on, this scheduler knows of the newest data at the backup target.
+    """
     log_search: LogSearch | None = None
     unread_backup: UnreadBackup | None = None
     restarted_intact: Mapping[str, float] = {}
-    """The members whose etcd was restarted instead of a reseed, since quorum was lost, each with
-    the seconds that it may need to load its data."""
+    """The members whose etcd was restarted during this quorum loss, in order to avoid a reseed.
+
+    Each name maps to the seconds that the member may need to load its data.
+    """
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
-    """The last or present run that frees space in etcd."""
+    """The current or last defragmentation."""
     quorum_watch: QuorumWatch | None = None
-    """None while there is a quorum, or it is not known."""
+    """The current loss of quorum, or None if there is a quorum or that is unknown."""
     reseeding: ReseedView = ReseedView()
     restoring: RestoreView = field(factory=RestoreView)
     rollback: Rollback | None = None
-    """The operator's last order to set a living cluster back; members are stopped for it once that
-    is on record."""
+    """The operator's last request to roll the running cluster back to a backup.
+
+    Members are stopped for it only after it has been saved in the record.
+    """
     reports: Mapping[str, Report] = {}
-    """By task id: the last report of each executor."""
+    """The last report of each executor, by task ID."""
     logs: Mapping[str, str] = {}
-    """By task id: why etcd 3.7 could not go on from the log there, as its executor said; "" when it
-    could."""
+    """Why etcd 3.7 could not start from a member's raft log ("" if it could), by task ID."""
     check_log_at: Mapping[str, float] = {}
-    """By task id: when to ask (again) for that."""
+    """When to ask each executor to check its raft log, by task ID."""
     ask_kept_at: float = 0.0
-    """When to ask executors (again) what they still keep of earlier reseeds."""
+    """When to ask the executors which data they still keep from earlier reseeds."""
     counters: Counters = Counters()
 
     @property
     def in_charge(self) -> bool:
-        """Whether this scheduler may change the record: it leads, and has read it."""
+        """Return whether this scheduler may change the record: it leads, and has loaded it."""
         return self.leadership.held and self.store.loaded
 
     @property
     def framework_is_over(self) -> bool:
-        """Whether only the record is left of a cluster that is being uninstalled."""
+        """Return whether an uninstall has removed the framework, so only the record is left."""
         return self.record.uninstalling and (self.mesos.removed or not self.record.framework_id)
 
     def pause(self, now: float) -> Pause | None:
-        """The operator's pause, unless it is over."""
+        """Return the operator's pause, or None if there is none or it has expired."""
         pause = self.record.pause
-        over = pause is not None and pause.until and pause.until <= self.unix_time(now)
-        return None if over else pause
+        expired = pause is not None and pause.until and pause.until <= self.unix_time(now)
+        return None if expired else pause
 
     def view(self, member: str) -> MemberView:
+        """Return the probe results of the member with this name; empty if it was never probed."""
         return self.views.get(member, NEVER_PROBED)
 
     def agents_of_the_past(self) -> frozenset[str]:
-        """Agents that can't take a member, as a former one may still run there."""
+        """Return the IDs of agents that cannot take a member, as a former one may still run there.
+
+        The set is empty if several members may share an agent.
+        """
         if not self.settings.single_instance_per_agent:
             return frozenset()
-        ending = frozenset(kill.agent_id for kill in self.kills.values())
-        return ending.union(status.agent_id for status in self.strays().values())
+        agents_with_kills = frozenset(kill.agent_id for kill in self.kills.values())
+        return agents_with_kills.union(status.agent_id for status in self.strays().values())
 
     def strays(self) -> dict[str, TaskStatus]:
-        """By id, the running tasks that belong to no member and no leftover."""
+        """Return the running tasks that belong to no member and no leftover, by task ID."""
         return {
             task_id: status
             for task_id, status in self.tasks.items()
@@ -508,38 +574,46 @@ class Model(Stateful):
         }
 
     def awaits_description(self, task_id: str, now: float) -> bool:
-        """Whether the task's executor may still say which data it holds."""
-        asked = self.questioned.get(task_id, Questioned())
+        """Return whether the task's executor may still describe its copy of the data.
+
+        That is so while it runs and has not answered, until the last request has timed out.
+        """
+        requests = self.questioned.get(task_id, Questioned())
         status = self.tasks.get(task_id)
         if task_id in self.copies or status is None or status.state not in TAKES_ORDERS:
             return False
-        return asked.times < QUESTIONS or now < asked.again_at
+        return requests.times < QUESTIONS or now < requests.again_at
 
     def restore_prepared(self) -> Rollback | None:
-        """The request to restore over the living cluster, until members are stopped for it."""
-        order = self.rollback
-        return None if order is None or order.failure else order
+        """Return the requested rollback while it is being prepared, or None.
+
+        The preparation ends when it fails, or when members are stopped for the rollback.
+        """
+        rollback = self.rollback
+        return None if rollback is None or rollback.failure else rollback
 
     def known_dead(self, task_id: str) -> bool:
-        """Whether the task is proven to have ended."""
+        """Return whether the task's last status proves that it has exited."""
         status = self.tasks.get(task_id)
         return status is not None and status.dead
 
     def ending(self, member: Member) -> bool:
-        """Whether a task of `member` is being killed."""
+        """Return whether a task of `member` is being killed."""
         return any(task.id in self.kills for task in member.tasks)
 
     def reserved_offers(self) -> frozenset[str]:
-        """The offers held for members that are being added to etcd's list."""
-        return frozenset(i for place in self.places.values() for i in place.offer_ids)
+        """Return the IDs of the offers that are held for members that are being added."""
+        return frozenset(
+            offer_id for placement in self.places.values() for offer_id in placement.offer_ids
+        )
 
     def unix_time(self, now: float) -> float:
-        """`now` as Unix time, in whole seconds."""
+        """Convert `now` from the controller's clock to Unix time, in whole seconds."""
         return float(round(self.settings.wall_clock + now))
 
     def ended(self, member: Member) -> bool:
-        """Whether `member` had a task, and every one of them is proven to have ended."""
-        # A loop, as this runs for every member many times in each step.
+        """Return whether `member` has had a task, and all its tasks are proven to have exited."""
+        # A plain loop is faster than all(), and this runs many times per member in each step.
         for task in member.tasks:
             status = self.tasks.get(task.id)
             if status is None or not status.dead:
@@ -549,14 +623,14 @@ class Model(Stateful):
 
 @frozen(kw_only=True, slots=False)
 class Context(StepContext[Model]):
-    """The context of one step of the controller."""
+    """One step of the controller: its event, the model so far, and the commands to send."""
 
     def enter(self, state: str) -> Self:
-        """With another phase from now on."""
+        """Return the context with the cluster in the phase `state`, starting now."""
         return self.update(phase=state, phase_since=self.now)
 
     def update_record(self, **changes: Any) -> Self:
-        """With these fields of the record replaced; the step will save it."""
+        """Return the context with these fields of the record replaced.  The step will save it."""
         return self.update(record=evolve(self.model.record, **changes))
 
     def update_bootstrap(self, **changes: Any) -> Self:
@@ -568,22 +642,22 @@ class Context(StepContext[Model]):
         return self.update(offer_search=evolve(self.model.offer_search, **changes))
 
     def update_reseed(self, **changes: Any) -> Self:
-        """With these fields of the recorded reseed replaced."""
+        """Return the context with these fields of `record.reseed` replaced."""
         assert self.model.record.reseed is not None
         return self.update_record(reseed=evolve(self.model.record.reseed, **changes))
 
     def update_move(self, **changes: Any) -> Self:
-        """With these fields of the recorded move replaced."""
+        """Return the context with these fields of `record.move` replaced."""
         assert self.model.record.move is not None
         return self.update_record(move=evolve(self.model.record.move, **changes))
 
     def update_restore(self, **changes: Any) -> Self:
-        """With these fields of the recorded restore replaced."""
+        """Return the context with these fields of `record.restore` replaced."""
         assert self.model.record.restore is not None
         return self.update_record(restore=evolve(self.model.record.restore, **changes))
 
     def update_member(self, member: Member) -> Self:
-        """With the recorded member of that name replaced, if it differs."""
+        """Return the context with `member` in place of the record's member of the same name."""
         record = self.model.record
         if record.member(member.name) == member:
             return self
@@ -591,21 +665,28 @@ class Context(StepContext[Model]):
 
 
 def without(mapping: Mapping[str, V], *keys: str) -> dict[str, V]:
-    """`mapping` less `keys`, as a new one."""
+    """Return a copy of `mapping` without `keys`."""
     return {k: v for k, v in mapping.items() if k not in keys}
 
 
 def still_known(
     tasks: Mapping[str, TaskStatus], record: Record, former: int = 0
 ) -> dict[str, TaskStatus]:
-    """`tasks` less those that have ended and that no member on record had, but for so many `former`
-    ones, the latest."""
-    over = [i for i, status in tasks.items() if status.dead and not record.owner(i)]
-    return without(tasks, *over[: max(0, len(over) - former)])
+    """Return `tasks` without the dead ones that belong to no member of `record`.
+
+    The last `former` of those dead tasks are kept.
+    """
+    obsolete_ids = [
+        task_id for task_id, status in tasks.items() if status.dead and not record.owner(task_id)
+    ]
+    return without(tasks, *obsolete_ids[: max(0, len(obsolete_ids) - former)])
 
 
 def ended_on_record(record: Record) -> dict[str, TaskStatus]:
-    """The tasks whose end is on record, seen by this scheduler or an earlier one."""
+    """Return a final status for each task whose exit is saved in `record`, by task ID.
+
+    An earlier scheduler may have seen the exit, so this one may have no status from Mesos.
+    """
     return {
         task.id: TaskStatus(
             task_id=task.id,
@@ -622,6 +703,6 @@ def ended_on_record(record: Record) -> dict[str, TaskStatus]:
 
 
 def with_leftovers(context: Context, *leftovers: Leftover) -> Context:
-    """Add these leftovers to the record, or replace them in it."""
+    """Return the context with these leftovers added to the record, or replaced in it."""
     record = context.model.record.with_leftovers(*leftovers)
     return context if record is context.model.record else context.update(record=record)

@@ -18,7 +18,7 @@ from etcdmesos.statemachine.asking import doubling
 
 @frozen(kw_only=True)
 class Place:
-    """A place holds the resources for one member, taken from one agent's offers."""
+    """The resources for one member, taken from one agent's offers."""
 
     offer_ids: tuple[str, ...]
     agent_id: str
@@ -38,7 +38,7 @@ class Place:
 
 
 class Lack(enum.Enum):
-    """A machine that makes offers may lack one of these things for restarting its member."""
+    """What a member's agent may lack for restarting the member, although it makes offers."""
 
     CAPACITY = "capacity"
     """CPUs, memory, disk space or the member's ports are not free."""
@@ -58,7 +58,7 @@ class Shortage:
 
 
 class Failure(enum.Enum):
-    """A failure on an agent has one of these kinds."""
+    """The kinds of failure on an agent."""
 
     ADDITION = "addition"
     """etcd did not add the member, so no task was launched.  The agent is not at fault."""
@@ -119,8 +119,10 @@ class OfferSearch:
     room_wanted_since: float | None = None
     """Since when offers have been wanted for a new member, or None while none are."""
     ruled_out: Mapping[str, str] = {}
-    """By agent ID: why its last offer could not be used for a new member, such as a constraint or
-    too little of a resource."""
+    """Why each agent's last offer could not be used for a new member, by agent ID.
+
+    The reason may be a constraint, or too little of a resource.
+    """
     crowded: Mapping[str, tuple[str, ...]] = {}
-    """By the ID of an agent that is ruled out: the former members without whose data it would have
-    room."""
+    """The former members whose kept data leaves no room on an agent that is ruled out, by agent
+    ID."""

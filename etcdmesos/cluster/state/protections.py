@@ -15,22 +15,24 @@ from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, ReseedPolicy, Setti
 
 @frozen(kw_only=True)
 class Protections:
-    """Each default is the weakest value."""
+    """The settings that protect the data.  Each default is the weakest value."""
 
     target: str = ""
     s3_endpoint: str = ""
     public_keys: tuple[str, ...] = ()
     keys_unknown: bool = False
-    """The cluster may have backups from before the record held protections.  The keys of the
-    newest one have yet to be added."""
+    """Whether the cluster may have backups from before the record held protections.  If so, the
+    keys of the newest one have yet to be added."""
     retentions: tuple[Retention, ...] = ()
     """A backup stays if any of them keeps it."""
     change_log_interval: float = 0.0
-    """0 if there is no change log."""
+    """Writes reach the change log within this many seconds; 0 if there is no change log."""
     manual_reseed: bool = False
+    """Whether only the operator may start a reseed."""
     proven_reseed: bool = False
+    """Whether an automatic reseed needs proof that the old members cannot serve."""
     reseed_timeout: float = 0.0
-    """0 unless it is longer than the default."""
+    """The -reseed-timeout if it is longer than the default; otherwise 0."""
 
     @classmethod
     def of(cls, settings: Settings) -> Protections:
@@ -50,15 +52,15 @@ class Protections:
 
     def merged(self, other: Protections) -> Protections:
         """Return the stronger value of each protection.  A target is never replaced."""
-        first = self if self.target else other
+        with_target = self if self.target else other
         retentions = self.retentions
         for new in other.retentions:
             if not any(old.covers(new) for old in retentions):
                 retentions = (*(old for old in retentions if not new.covers(old)), new)
         intervals = filter(None, (self.change_log_interval, other.change_log_interval))
         return Protections(
-            target=first.target,
-            s3_endpoint=first.s3_endpoint,
+            target=with_target.target,
+            s3_endpoint=with_target.s3_endpoint,
             public_keys=tuple(dict.fromkeys((*self.public_keys, *other.public_keys))),
             keys_unknown=self.keys_unknown or other.keys_unknown,
             retentions=retentions,
@@ -76,7 +78,7 @@ _converter = cattrs.Converter(omit_if_default=True, unstruct_collection_override
 
 
 def portable(protections: Protections) -> Protections:
-    """Return the part that a manifest holds.  It lacks the target, because backups can be moved."""
+    """Return the protections for a manifest.  They omit the target, as backups can be moved."""
     return evolve(protections, target="", s3_endpoint="", keys_unknown=False)
 
 
@@ -86,7 +88,10 @@ def to_manifest(protections: Protections, acknowledged_at: float) -> Mapping[str
 
 
 def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
-    """Return the arguments of `to_manifest`.  An empty or damaged value protects nothing."""
+    """Parse `Manifest.protections` into the protections and the time of their acknowledgement.
+
+    An empty or damaged value protects nothing.
+    """
     try:
         return portable(_converter.structure(stored, Protections)), float(stored["acknowledged_at"])
     except (cattrs.BaseValidationError, KeyError, TypeError, ValueError):

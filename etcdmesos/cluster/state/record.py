@@ -1,7 +1,7 @@
-"""The record: the part of the model that outlives the process.
+"""The record is the part of the model that is saved, so that another scheduler can take over.
 
-`codec.py` serializes it, and stores write it with compare-and-set.  Nothing here decides.
-The `step` of a member says what is intended for it, never whether it is healthy.
+`codec.py` serializes it, and stores write it with compare-and-set.  Field names are keys of the
+stored JSON, so they cannot be renamed.  Nothing here makes a decision.
 """
 
 from __future__ import annotations
@@ -23,26 +23,29 @@ from etcdmesos.mesos.resources import Claim
 
 SCHEMA = 6
 LONGEST_HISTORY = 10
-"""How many reseeds, and how many restores, are remembered."""
+"""The record keeps this many successful reseeds, and as many restores."""
 
 
 class Step(enum.Enum):
-    """What is intended for a member; `decisions.advance` changes it."""
+    """A member's stage in its life cycle, which `member_steps.advance` changes.
+
+    The step says what the scheduler intends for the member, never whether it is healthy.
+    """
 
     ADDING = "adding"
-    """It is being added to etcd's list."""
+    """The member is being added to etcd's member list."""
     LAUNCHING = "launching"
-    """Its task may have been launched, but has not reported yet."""
+    """The member's task may have been launched, but has not reported yet."""
     JOINING = "joining"
-    """Its executor reported TASK_STARTING."""
+    """The member's executor has reported TASK_STARTING."""
     VOTER = "voter"
-    """Seen serving as a voter."""
+    """The member was seen serving as a voter."""
     REMOVING = "removing"
-    """It is being stopped, and removed from etcd's list if it is on it."""
+    """The member is being stopped, and removed from etcd's member list if it is listed."""
 
 
 class Role(enum.Enum):
-    """A member's part in raft."""
+    """A member's role in raft."""
 
     VOTER = "voter"
     LEARNER = "learner"
@@ -55,51 +58,54 @@ class Origin(enum.Enum):
     BACKUP = "backup"
     ADOPTED = "adopted"
     ESTABLISHED = "established"
-    """It has served, or a cluster of its name existed before this record."""
+    """The cluster has served, or a cluster of its name existed before this record."""
 
 
 class Purpose(enum.Enum):
-    """What a task of a member is for; there may be other kinds later."""
+    """The kind of a member's task.  Later versions may add other kinds."""
 
     SERVER = "etcd-server"
 
 
 @frozen(kw_only=True)
 class RecordedTask:
-    """One task of a member.  It is recorded before it is launched, and no ID is launched twice."""
+    """One task of a member.  It is saved before it is launched, and no ID is launched twice."""
 
     id: str
     purpose: Purpose
     agent_id: str
     executor_id: str
     ended: str = ""
-    """The state that proved its end, such as TASK_FAILED, or TASK_GONE_BY_OPERATOR if the operator
-    declared it dead; "" until then."""
+    """The Mesos state that proved the task's exit, such as TASK_FAILED; "" until then.
+
+    It is TASK_GONE_BY_OPERATOR if the operator declared the member dead.
+    """
     launched_at: float = 0.0
-    """Unix time; 0 if it is not known."""
+    """When the task was launched (Unix time), or 0 if that is unknown."""
     given: Mapping[str, str] = {}
-    """What the member was launched with, as `rollout.given` returns it; empty if it is not
-    known."""
+    """The task's launch config (see `queries/launch_config.py`); empty if it is unknown."""
     new_address: str = ""
-    """Its machine's address if that is not the member's `host`; otherwise ""."""
+    """The address of the task's machine if it differs from the member's `host`; otherwise ""."""
 
     def sandbox(self, framework_id: str) -> str:
-        """Where its last run lies, below the work directory of its agent."""
+        """Return the path of the task's latest sandbox, relative to its agent's work directory."""
         executor = f"{framework_id}/executors/{self.executor_id}"
         return f"slaves/{self.agent_id}/frameworks/{executor}/runs/latest"
 
 
 def number_of(task_id: str) -> int:
-    """Which task of its member that is, from 1."""
+    """Return the number at the end of a task ID.  A member's tasks are numbered from 1."""
     return int(task_id.rpartition("-")[2])
 
 
 NOWHERE = "unknown-"
-"""So begins the agent's ID of a task that was made up when the record was rebuilt, as the master
-knew none of that member."""
+"""The prefix of a placeholder agent ID.
+
+A rebuild of the record makes up a task with such an ID if the master knows no task of the member.
+"""
 BY_OPERATOR, BY_ROLLOUT, BY_MAINTENANCE = "operator", "rollout", "maintenance"
 BY_DRAIN, BY_MOVE, BY_EXPIRY = "drain", "move", "expiry"
-"""Why a member leaves, or is restarted."""
+"""The BY_… values say why a member is replaced (`Member.leaving`) or restarted (`renewal`)."""
 
 
 @frozen(kw_only=True)
@@ -107,8 +113,9 @@ class Member:
     """One member of the cluster, whichever task runs it at the moment."""
 
     name: str
-    """`etcd-<n>`; n is never used twice."""
+    """`etcd-<n>`, where n is never used twice.  An external member has a name of its own."""
     generation: int
+    """The generation of the cluster that the member belongs to; see `Record.generation`."""
     id: str = ""
     """etcd's member ID (16 hex digits); "" until it is known."""
     role: Role
@@ -117,85 +124,95 @@ class Member:
     """etcd's `--initial-cluster-state`: new for the first members of a cluster, existing for those
     added later."""
     scheme: str = "http"
-    """The scheme of its URLs for peers and clients."""
+    """The scheme of the member's peer and client URLs."""
     certified: bool = False
-    """With http: it has a certificate all the same, so clients can use TLS, too, and it can reach
-    peers with TLS."""
+    """Whether the member has a certificate although its scheme is http.
+
+    Clients can then use TLS too, and the member can connect to peers that use TLS.
+    """
     host: str
     peer_port: int
     client_port: int
     metrics_port: int = 0
-    """Where everybody may read its metrics, without TLS; 0 if it has no such port."""
+    """The port that serves metrics without TLS or a login, or 0 if there is none."""
     agent_id: str
     hostname: str
     region: str = ""
     zone: str = ""
     attributes: Mapping[str, str] = {}
-    """Its agent's attributes, from the offer: placement constraints need them to place later
-    members."""
+    """The agent's attributes from the offer.  Constraints need them to place later members."""
     sandbox: str = ""
-    """The sandbox's path on the agent, or below the agent's work directory if the executor never
-    reported it; "" while nothing is there."""
+    """The sandbox's path on the agent, or "" while there is no sandbox.
+
+    If the executor never reported the path, it is relative to the agent's work directory.
+    """
     data_gone: bool = False
-    """The last look did not find its data, or etcd has removed the member."""
+    """Whether the last search did not find the member's data, or etcd has removed the member."""
     corrupt: bool = False
-    """Its data differs from that of a majority."""
+    """Whether the member's data differs from that of a majority."""
     leaving: str = ""
-    """Why it is being replaced although it may be healthy, one of BY_…; "" if it is not."""
+    """Why the member is being replaced although it may be healthy: a BY_… value, or ""."""
     renewal: str = ""
-    """Why it is being restarted on its data, one of BY_…; "" if it is not."""
+    """Why the member is being restarted with its data: a BY_… value, or ""."""
     etcd_version: str = ""
     artifact: str = ""
-    """SHA-256 of the etcd binary it was launched with."""
+    """The SHA-256 of the etcd binary that the member was launched with."""
     volume: float = 0.0
-    """MiB of the persistent volume with its data; 0 if that is in the sandbox."""
+    """The size of the member's persistent volume in MiB, or 0 if its data is in the sandbox."""
     tasks: tuple[RecordedTask, ...] = ()
-    """The last one runs the member.  Until that has started, earlier ones that may not have ended
+    """The last task runs the member.  Until it has started, earlier tasks that may still be running
     are kept before it."""
     outside: Outside | None = None
-    """Where it serves if it is no task of ours: then it has none, but for one that stands for its
-    end once it was declared dead."""
+    """The URLs of an external member, which runs outside Mesos; None for our own members.
+
+    An external member has no task, except for a placeholder that records that it was declared dead.
+    """
 
     @property
     def given(self) -> Mapping[str, str]:
-        """What its last task was launched with; empty if it has no task or that was not saved."""
+        """Return the launch config of the last task; empty without a task or a saved config."""
         return self.tasks[-1].given if self.tasks else {}
 
     @property
     def address(self) -> str:
-        """Return where its task runs.  Peers connect to `host`, even if the address has changed."""
+        """Return the address where the member's task runs.
+
+        Peers still connect to `host` after the address has changed.
+        """
         if self.tasks and self.tasks[-1].new_address and not self.tasks[-1].ended:
             return self.tasks[-1].new_address
         return self.host
 
     @property
     def leaves_alone(self) -> bool:
-        """Whether it is to leave for a reason of its own, and not as the whole cluster moves."""
+        """Return whether the member is to be replaced for a reason other than a cluster move."""
         return self.leaving not in ("", BY_MOVE)
 
     @property
     def number(self) -> int:
-        """The n of its name; 0 for a member outside."""
+        """Return the n of the name `etcd-<n>`, or 0 for an external member."""
         return int(self.name.removeprefix("etcd-")) if self.outside is None else 0
 
     @property
     def ports(self) -> frozenset[int]:
+        """Return the ports that the member listens on."""
         return frozenset((self.peer_port, self.client_port, self.metrics_port)) - {0}
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
-        """All of them: a member outside may have several."""
+        """Return all the member's peer URLs.  Only an external member can have several."""
         return (self.peer_url,) if self.outside is None else self.outside.peer_urls
 
     @property
     def peer_url(self) -> str:
+        """Return the URL at which other members connect to this one."""
         if self.outside is not None:
             return self.outside.peer_urls[0]
         return f"{self.scheme}://{self.host}:{self.peer_port}"
 
     @property
     def client_url(self) -> str:
-        """The URL that this scheduler uses."""
+        """Return the URL at which the scheduler connects to the member, with TLS if possible."""
         if self.outside is not None:
             return self.outside.client_url
         scheme = "https" if self.certified else self.scheme
@@ -203,76 +220,81 @@ class Member:
 
     @property
     def reached(self) -> dict[str, Any]:
-        """Where its etcd is, as commands to it are told."""
+        """Return the keyword arguments that address a `ToMember` command to this member."""
         return {"client_url": self.client_url, "outside": self.outside is not None}
 
     @property
     def advertised_url(self) -> str:
-        """The URL for everybody, including clients that do not use TLS yet."""
+        """Return the client URL to publish.  It also suits clients that do not use TLS yet."""
         if self.outside is not None:
             return self.outside.client_url
         return f"{self.scheme}://{self.host}:{self.client_port}"
 
     @property
     def metrics_url(self) -> str:
-        """Where everybody may read its metrics; "" if it has no port for that."""
+        """Return the URL that serves metrics without TLS, or "" if there is no port for that."""
         return f"http://{self.host}:{self.metrics_port}" if self.metrics_port else ""
 
 
 @frozen(kw_only=True)
 class LeftVolume:
-    """A volume whose member is no longer on record, and that is to be destroyed."""
+    """The volume of a former member, which has yet to be destroyed."""
 
     member: str
     framework_id: str
-    """The framework that created it."""
+    """The framework that created the volume."""
     size: float
-    """MiB."""
+    """The size in MiB."""
     agent_id: str
     hostname: str
     since: float
-    """Unix time."""
+    """When the member left the record (Unix time)."""
     until: float = 0.0
-    """Until when its data is kept (Unix time), as a new cluster may lack some of it."""
+    """The volume is kept until this Unix time, because a new cluster may lack some of its data."""
     started: bool = True
-    """Whether its member ever ran; if not, the volume may not have been created."""
+    """Whether the member ever ran.  If not, the volume may never have been created."""
     disposable: bool = False
-    """It has no data that any cluster could need, or the operator has accepted its loss."""
+    """Whether no cluster could need the volume's data, or the operator has accepted its loss."""
     asked: float = 0.0
-    """When Mesos was last asked to destroy it (Unix time); 0: not yet."""
+    """When Mesos was last asked to destroy the volume (Unix time), or 0 if it never was."""
 
 
 @frozen(kw_only=True)
 class Leftover:
-    """A former member whose data is kept: it may have writes that the present cluster lacks, or it
-    was removed as corrupt."""
+    """A former member whose data is kept.
+
+    It may have writes that the current cluster lacks, or it was removed as corrupt.
+    """
 
     member: Member
-    """With one task: its last one, or the one that was launched to keep its data."""
+    """The member with a single task: its last one, or one that was launched to keep its data."""
     cluster_id: str
+    """The ID of the member's former cluster.
+
+    For data that the record did not know, it is "" until the data is measured.
+    """
     generation: int
-    """The generation of the cluster that it belonged to; `cluster_id` is that cluster's, too.
-    For data that the record did not know, the ID is "" until the data is measured."""
+    """The generation of that cluster."""
     base: int
-    """The revision of that cluster from which the next one started; 0 if it started from other
-    data."""
+    """The revision of that cluster from which the next one started, or 0 if it used other data."""
     since: float
-    """Unix time."""
+    """When the member became a leftover (Unix time)."""
     until: float
-    """Until when it is kept if it is not the last copy of any write (Unix time)."""
+    """The data is kept until this Unix time, or longer if it is the last copy of a write."""
     returned: bool = False
+    """Whether the former member has come back since it became a leftover."""
     launches: int = 0
-    """How many tasks were launched on its data since that was last measured."""
+    """How many tasks were launched on the data since it was last measured."""
     revision: int = 0
-    """The revision of its data; 0 until that is measured."""
+    """The revision of the data, or 0 until an executor has measured it."""
     failure: str = ""
-    """Why it could not be measured."""
+    """Why the data could not be measured."""
     backup: str = ""
-    """The name of its snapshot at the backup target, once that is verified."""
+    """The name of the data's snapshot at the backup target, once the upload is verified."""
     released: bool = False
-    """Its task and volume have made room for a new member, and only `backup` is left."""
+    """Whether the task and the volume were freed for a new member, so only `backup` is left."""
     tail: Tail | None = None
-    """The part up to `base` that was not known to be committed."""
+    """The revisions up to `base` that were not known to be committed."""
 
     @property
     def name(self) -> str:
@@ -284,12 +306,15 @@ class Leftover:
 
     @property
     def removed_as_corrupt(self) -> bool:
-        """Whether it is kept only as a corrupt member, and has no writes that the cluster lacks."""
+        """Return whether the data is kept only because the member was removed as corrupt.
+
+        Such a leftover has no writes that the cluster lacks.
+        """
         return self.member.corrupt and self.member.step is Step.REMOVING
 
 
 class ChangeKind(enum.Enum):
-    """What a membership change does to etcd's list."""
+    """What a membership change does to etcd's member list."""
 
     ADD = "add"
     PROMOTE = "promote"
@@ -298,45 +323,45 @@ class ChangeKind(enum.Enum):
 
 @frozen(kw_only=True)
 class Change:
-    """The membership change under way; there is at most one."""
+    """The membership change in progress.  There is at most one."""
 
     kind: ChangeKind
     member: str
-    """The member's name; "" for an entry of etcd's list that is not ours."""
+    """The member's name, or "" for an entry of etcd's member list that is not ours."""
     id: str = ""
     """etcd's member ID; "" until it is known."""
     generation: int
     planned: bool = False
-    """The member that is removed is healthy."""
+    """Whether the member that is being removed is healthy."""
 
 
 @frozen(kw_only=True)
 class Pause:
-    """The operator wants nothing changed.  Both times are Unix times."""
+    """The operator has told the scheduler to change nothing.  Both times are Unix times."""
 
     since: float
     until: float = 0.0
-    """0: until the operator ends it."""
+    """When the pause expires, or 0 if it lasts until the operator resumes."""
     reason: str = ""
 
 
 @frozen(kw_only=True)
 class Rollout:
-    """Members are updated one by one."""
+    """A rolling update, which changes the members' launch config one member at a time."""
 
     began: float
-    """Unix time."""
+    """When the rollout began (Unix time)."""
     goal: str
-    """What members get, as `undo.goal` returns it."""
+    """The launch config that members get, as one line; see `goal_of` in `rollout/undo.py`."""
     paused: bool = False
     stopped: str = ""
-    """Why it has stopped; "" if it has not."""
+    """Why the rollout has stopped, or "" if it has not."""
     former: Mapping[str, str] = {}
-    """What most members had been launched with when it began, as `rollout.given` returns it."""
+    """The launch config that most members had when the rollout began."""
     undone: bool = False
-    """Members get `former` again."""
+    """Whether the rollout is being undone, so that members get `former` again."""
     without_backup: bool = False
-    """Members are updated although backups fail."""
+    """Whether members are updated even if backups fail."""
 
 
 @frozen(kw_only=True)
@@ -348,101 +373,122 @@ class Record:
     framework_name: str
     framework_id: str = ""
     epoch: int = 0
-    """Goes up by one whenever a scheduler takes over."""
+    """Increases by one whenever a scheduler takes over."""
     sequence: int = 0
-    """Goes up by one with every save; begins anew in each epoch."""
+    """Increases by one with every save, and starts again in each epoch."""
     target_size: int
     """The number of members wanted."""
     sizes_given: tuple[int, ...] = ()
-    """Every -cluster-size that has taken effect.  None does so again: otherwise a standby that was
-    started long ago would undo later requests."""
+    """Every -cluster-size that has taken effect.
+
+    Each value takes effect only once.  Otherwise a standby that was started long ago would undo a
+    later resize.
+    """
     generation: int = 0
-    """The generation of the present cluster, or of the attempt to start one."""
+    """The generation of the current cluster, or of the attempt to start one.
+
+    Each bootstrap, reseed and restore creates a new etcd cluster with a higher generation.
+    """
     attempted_generation: int = 0
-    """The highest generation ever tried; goes up by one with every attempt to start, reseed or
-    restore a cluster."""
+    """The highest generation ever tried.  Each attempt to bootstrap, reseed or restore raises
+    it."""
     cluster_id: str = ""
     served: bool = False
     """Whether a member of this generation was ever seen serving, so that its data may matter."""
     starts_from: Origin = Origin.EMPTY
-    """The origin while there is neither a cluster nor a restore to tell it."""
+    """Where the data will come from, until a restore or a serving cluster determines `origin`."""
     unended_backups: tuple[str, ...] = ()
-    """While earlier clusters block the bootstrap: the newest backup of each."""
+    """The newest backup of each earlier cluster that never ended, while they block the
+    bootstrap."""
     highest_revision: int = 0
+    """The highest etcd revision that a scheduler has seen and saved."""
     members: tuple[Member, ...] = ()
-    """The members of the present cluster or attempt, by number."""
+    """The members of the current cluster or attempt, ordered by number."""
     next_member: int = 1
+    """The number for the name of the next new member."""
     failed_attempts: int = 0
-    """Attempts to start the cluster that were given up in a row."""
+    """How many attempts in a row to start the cluster were abandoned."""
     change: Change | None = None
     foreign_voters: tuple[str, ...] = ()
-    """etcd's IDs of voters that somebody else added, from the last reading of its list."""
+    """The etcd IDs of voters that no scheduler added, as of the last read of the member list."""
     quorum_lost_at: float = 0.0
-    """When writes stopped (Unix time), once the loss of quorum is confirmed; else 0."""
+    """When writes stopped (Unix time), once the loss of quorum is confirmed; otherwise 0."""
     quorum_losses: int = 0
-    """How often quorum was ever lost; the original called this livelocks."""
+    """How often quorum has been lost.  The original etcd-mesos called these livelocks."""
     reseed: Reseed | None = None
-    """The attempt under way."""
+    """The reseed or rollback in progress."""
     reseed_failures: int = 0
-    """Failed attempts to reseed since there was last a quorum."""
+    """How many reseeds have failed since there was last a quorum."""
     reseed_setback: str = ""
-    """Why the last one failed."""
+    """Why the last reseed failed."""
     reseeds: tuple[Reseeded, ...] = ()
-    """The last successful ones, oldest first."""
+    """The last successful reseeds, oldest first."""
     reseed_count: int = 0
-    """How many have ever succeeded."""
+    """How many reseeds have ever succeeded."""
     restore: Restore | None = None
-    """The restore under way, or the one that was given up.  While there is one, no empty cluster is
-    started."""
+    """The restore that is in progress or was abandoned.  It prevents an empty bootstrap."""
     deferred_restore: Restore | None = None
-    """A restore that begins after a look for the members' missing data, unless a member starts."""
+    """A restore that waits for one more search for the members' missing data.
+
+    It is dropped if a member starts.
+    """
     lost_members: tuple[Member, ...] = ()
     """During a restore: the members of the lost cluster, all of them dead."""
     restores: tuple[Restored, ...] = ()
-    """The last successful ones, oldest first."""
+    """The last successful restores, oldest first."""
     volumes_left: tuple[LeftVolume, ...] = ()
-    """In the order in which their members left."""
+    """The volumes of former members, in the order in which the members left."""
     leftovers: tuple[Leftover, ...] = ()
-    """Oldest first."""
+    """The former members whose data is kept, oldest first."""
     corrupt_removed: str = ""
-    """The corrupt member that was removed last, until the cluster is healthy and without alarm."""
+    """The corrupt member that was removed last, until the cluster is healthy and has no alarm."""
     suspect_logs: tuple[SuspectLog, ...] = ()
-    """Parts of the change log that have yet to be marked at the backup target."""
+    """The parts of the change log that have yet to be marked as suspect at the backup target."""
     pause: Pause | None = None
     closure: Closure | None = None
-    """Earlier schedulers refuse a record that has one; they would take its alarm for corruption."""
+    """Set while the cluster is closed to writes, or is being closed or reopened.
+
+    Earlier schedulers reject a record with this field.  They would mistake the closure's alarm for
+    corruption.
+    """
     rollout: Rollout | None = None
     move: Move | None = None
-    """The cluster is on its way in or out."""
+    """The move into or out of Mesos that is in progress."""
     left_outside: tuple[LeftOutside, ...] = ()
-    """Those that were members outside lately, in the order in which they left."""
+    """The external members that were removed recently, in the order in which they left."""
     uninstalling: bool = False
-    """The operator wants the whole cluster to end."""
+    """Whether the operator has asked to uninstall the cluster."""
     auto_compaction: str = ""
-    """How long etcd keeps history, for its `--auto-compaction-retention`; "0", or "" in a record of
-    an older version: for ever.  It is on record because all members need the same value: whichever
-    leads compacts for all."""
+    """How long etcd keeps history, for its `--auto-compaction-retention`.
+
+    "0" means for ever, as does "" in the record of an older version.  The value is saved because
+    all members need the same one: the leader compacts for all of them.
+    """
     protections: Protections = UNPROTECTED
-    """The strongest that any active scheduler has had since an operator accepted weaker ones."""
+    """The strongest protections of any active scheduler since an operator accepted weaker ones."""
     extensions: Mapping[str, Any] = field(default={}, hash=False)
     """JSON values that later versions add for information.  A scheduler preserves the keys that it
     does not know, so nothing that it must obey belongs here."""
 
     def member(self, name: str) -> Member | None:
+        """Return the member with this name, or None."""
         return next((m for m in self.members if m.name == name), None)
 
     def unknown(self, name: str) -> str:
-        """An error with the members' names if `name` is none of them; else ""."""
-        known = ", ".join(m.name for m in self.members) or "none"
-        return "" if self.member(name) else f"there is no member {name}; the members are: {known}"
+        """Return an error message if no member has this name, or "" if one does."""
+        names = ", ".join(m.name for m in self.members) or "none"
+        return "" if self.member(name) else f"there is no member {name}; the members are: {names}"
 
     def with_member(self, member: Member) -> Record:
-        """This record with the member of that name replaced."""
+        """Return the record with `member` in place of the member of the same name."""
         members = tuple(member if m.name == member.name else m for m in self.members)
         return evolve(self, members=members)
 
     def with_end(self, task_id: str, state: str) -> Record:
-        """This record with the end of that task, if it is one of ours."""
+        """Return the record with the task marked as exited in the Mesos state `state`.
+
+        Nothing changes if the task belongs to no member, or if its exit is already saved.
+        """
         member = self.owner(task_id)
         if member is None:
             return self
@@ -453,7 +499,7 @@ class Record:
         return self.with_member(evolve(member, tasks=tasks))
 
     def without_end(self, task_id: str) -> Record:
-        """This record with that task running after all, although its end was recorded."""
+        """Return the record without the task's saved exit, as the task is running after all."""
         member = self.owner(task_id)
         if member is None or not any(task.ended for task in member.tasks if task.id == task_id):
             return self
@@ -461,11 +507,11 @@ class Record:
         return self.with_member(evolve(member, tasks=tasks))
 
     def claim_of(self, member: str) -> Claim:
-        """The label of resources reserved for that member."""
+        """Return the label that marks Mesos resources as reserved for the member of this name."""
         return Claim(framework_id=self.framework_id, cluster=self.cluster_name, member=member)
 
     def owner(self, task_id: str) -> Member | None:
-        """The member that the task `task_id` belongs to."""
+        """Return the member that the task belongs to, or None."""
         for member in self.members:
             for task in member.tasks:
                 if task.id == task_id:
@@ -473,52 +519,58 @@ class Record:
         return None
 
     def leftover(self, name: str) -> Leftover | None:
-        return next((one for one in self.leftovers if one.name == name), None)
+        """Return the leftover with this member name, or None."""
+        return next((leftover for leftover in self.leftovers if leftover.name == name), None)
 
     def with_leftovers(self, *changed: Leftover) -> Record:
-        """With these leftovers added or replaced.  Only the gate removes one."""
+        """Return the record with these leftovers added or replaced.  Only the gate removes one."""
         by_name = {leftover.name: leftover for leftover in (*self.leftovers, *changed)}
         leftovers = tuple(by_name.values())
         return self if leftovers == self.leftovers else evolve(self, leftovers=leftovers)
 
     def leftover_of(self, task_id: str) -> Leftover | None:
-        """The leftover whose data the task `task_id` keeps."""
-        for one in self.leftovers:
-            if one.task.id == task_id and not (one.released or self.uninstalling):
-                return one
+        """Return the leftover whose data this task keeps, or None.
+
+        A task keeps no data once its leftover is released, or during an uninstall.
+        """
+        for leftover in self.leftovers:
+            if leftover.task.id == task_id and not (leftover.released or self.uninstalling):
+                return leftover
         return None
 
     def holder(self, task_id: str) -> Member | None:
-        """The member or leftover that the task `task_id` belongs to."""
+        """Return the member, or the leftover's former member, that the task belongs to, or None."""
         leftover = self.leftover_of(task_id)
         return self.owner(task_id) if leftover is None else leftover.member
 
     @property
     def origin(self) -> Origin:
+        """Return where the cluster's data comes from, or ESTABLISHED once it has served."""
         if self.served:
             return Origin.ESTABLISHED
         return self.starts_from if self.restore is None else Origin.BACKUP
 
     @property
     def recoveries(self) -> list[Reseeded | Restored]:
-        """The last successful reseeds and restores, oldest first."""
-        both: list[Reseeded | Restored] = [*self.reseeds, *self.restores]
-        return sorted(both, key=lambda one: one.generation)
+        """Return the last successful reseeds and restores, oldest first."""
+        recoveries: list[Reseeded | Restored] = [*self.reseeds, *self.restores]
+        return sorted(recoveries, key=lambda recovery: recovery.generation)
 
     @property
     def moves_out(self) -> bool:
+        """Return whether the cluster is moving out of Mesos."""
         return self.move is not None and self.move.stage is MoveStage.OUT
 
     @property
     def token(self) -> str:
-        """etcd's `--initial-cluster-token` for the present generation."""
+        """Return etcd's `--initial-cluster-token` for the current generation."""
         return self.token_of(self.generation)
 
     def token_of(self, generation: int) -> str:
-        """etcd's `--initial-cluster-token` for that generation; every generation has its own."""
+        """Return etcd's `--initial-cluster-token` for `generation`.  Each has its own token."""
         return f"{self.cluster_name}-{self.framework_id}-{generation}"
 
     @property
     def next_generation(self) -> int:
-        """The generation of the next attempt, never used before."""
+        """Return the generation for the next attempt, which was never used before."""
         return max(self.generation, self.attempted_generation) + 1

@@ -1,6 +1,7 @@
-"""The record stores these values about the current reseed attempt and about successful reseeds.
+"""The state of a reseed, which starts a new cluster from one surviving member: the seed.
 
-All times are Unix times.
+The record stores the current attempt (`Reseed`) and the successful ones (`Reseeded`), with Unix
+times.  `Continuation`, `LogSearch` and `UnreadBackup` are kept only in memory.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class Chosen:
 
     @property
     def position(self) -> LogPosition:
+        """Return how far the raft log of the snapshot's member reaches."""
         return LogPosition(
             commit_index=self.commit_index, last_index=self.last_index, last_term=self.last_term
         )
@@ -71,7 +73,7 @@ class Reseed:
     """This text tells the operator why the attempt began."""
     by_operator: bool = False
     unproven: bool = False
-    """A seed may start although unreachable members could still serve."""
+    """Whether a seed may start although unreachable members could still serve."""
     member: str = ""
     """The operator wants this member as the seed.  With "", the scheduler chooses."""
     failures: Mapping[str, str] = {}
@@ -87,7 +89,7 @@ class Reseed:
     """This member is being copied or restored."""
     chosen: Chosen | None = None
     proven: bool = False
-    """When the seed was chosen, no second cluster could serve."""
+    """Whether it was certain, when the seed was chosen, that no second cluster could serve."""
     point: RestorePoint | None = None
     """The seed restores this backup instead of its own data.
 
@@ -112,7 +114,7 @@ class Reseed:
 
     @property
     def to_fetch(self) -> RestorePoint | None:
-        """Return the backup that candidates need now, or None while their own data counts."""
+        """Return the backup that candidates must fetch now, or None if they use their own data."""
         return None if self.undo_pending else self.point
 
     @property
@@ -157,27 +159,27 @@ class Reseeded:
 
 @frozen(kw_only=True)
 class Continuation:
-    """How the change log continues a snapshot of revision `after`."""
+    """How far the change log can extend a snapshot of revision `after`."""
 
     after: int
     last: int
-    """It has every revision up to this one; `after` if it adds nothing."""
+    """The log has every revision up to this one.  It equals `after` if the log adds nothing."""
     end: int
-    """Its newest revision, if that is beyond a gap or a damaged segment; else `last`."""
+    """The log's newest revision.  It exceeds `last` if there is a gap or a damaged segment."""
     size: int = 0
-    """About how many bytes the revisions up to `last` have."""
+    """The approximate size of the revisions up to `last`, in bytes."""
     stored: bool = False
     """Whether the backup target was read, and not only the scheduler's memory."""
     damage: str = ""
-    """The segment that ends it at `last`, and what is wrong with it."""
+    """The damaged segment that follows `last`, and what is wrong with it."""
 
 
 @frozen(kw_only=True)
 class LogSearch:
-    """What was found in the change log for the best candidate."""
+    """The result of searching the change log for writes that the best seed candidate lacks."""
 
     attempt: tuple[int, int]
-    """The epoch and the generation in which it was found."""
+    """The epoch and the generation in which the search was made."""
     member: str
     found: Continuation
     failure: str = ""
@@ -190,8 +192,8 @@ class UnreadBackup:
 
     source: Source
     revision: int
-    """With its change log."""
+    """The revision that the backup reaches together with its change log."""
     survivor: str
-    """The best one."""
+    """The name of the best survivor."""
     survivor_revision: int
     failure: str

@@ -1,6 +1,7 @@
-"""The record stores these values about the current or abandoned restore, and successful ones.
+"""The state of a restore, which starts a new cluster from a backup.
 
-All times are Unix times.
+The record stores the current or abandoned restore (`Restore`) and the successful ones (`Restored`),
+with Unix times.  `Rollback` and `RestoreView` are kept only in memory.
 """
 
 from __future__ import annotations
@@ -155,42 +156,43 @@ CLOSED, NOT_CLOSED = "closed", "not closed"
 
 @frozen(kw_only=True)
 class Rollback:
-    """The operator wants a living cluster set back to a backup; no member was stopped yet."""
+    """The operator's request to roll a running cluster back to a backup, until members stop."""
 
     source: Source
     older: bool = False
     """Whether an older backup may be used if the newest is damaged."""
     since: float
     seen_at: float = 0.0
-    """When this was last looked after."""
+    """When the scheduler last worked on the request."""
     refused: Mapping[str, str] = {}
-    """By backup: why it can't be restored."""
+    """Why each rejected backup cannot be restored, by backup name."""
     point: RestorePoint | None = None
-    """The backup, once it was read back and is sound."""
+    """The backup to restore, once it was read back and found intact."""
     saving_since: float | None = None
-    """When a backup of the cluster as it is was asked for."""
+    """When the undo backup, which saves the cluster's current data, was requested."""
     failed_before: int = 0
     """How many backups had failed by then."""
     failure: str = ""
-    """Why it was given up; "" if it was not."""
+    """Why the rollback was abandoned, or "" if it was not."""
 
 
 @frozen(kw_only=True)
 class RestoreView:
-    """This scheduler's progress in the present stage of a restore."""
+    """This scheduler's progress in the current stage of a restore."""
 
     stage: tuple[int, int, RestoreStage] | None = None
-    """The number of attempts, the generation and the stage."""
+    """The number of attempts, the generation and the stage that the other fields refer to."""
     since: float = 0.0
-    """Since when this scheduler has watched it without a break."""
+    """Since when this scheduler has continuously observed that stage."""
     seen_at: float = 0.0
+    """When the scheduler last checked the stage."""
     again_at: float = 0.0
     """The earliest time for the next command or attempt."""
     url: str = field(default="", repr=False)
-    """The address at which the member fetches the backup; "" until there is one."""
+    """The temporary URL from which the member fetches the backup; "" until there is one."""
     order_at: float = 0.0
-    """When to send the member its order (again)."""
+    """When to send the command to the member's executor, or repeat it."""
     failure: str = ""
-    """Why no address could be created."""
+    """Why the URL could not be created."""
     earlier_members: frozenset[str] = frozenset()
     """Members of this cluster from before the record was lost, whose volumes were offered."""

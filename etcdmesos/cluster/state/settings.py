@@ -1,6 +1,8 @@
-"""The settings of the core: the operator's flags, and limits that have none.
+"""The controller's settings: the operator's flags, and the limits that have no flag.
 
-Durations are in seconds, sizes in MiB.
+Durations are in seconds and sizes in MiB, unless a field says otherwise.  A pair of fields such as
+`retry_first` and `retry_most` is a backoff: the delay doubles from the first value up to the
+second.
 """
 
 from __future__ import annotations
@@ -16,10 +18,7 @@ from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
 
 SLOWEST = 1024.0 * 1024.0
-"""Bytes of a backup that its target takes or gives in a second, at least."""
-
-
-# Settings for backups.  Durations are in seconds.
+"""Timeouts assume that a backup target transfers at least this many bytes per second."""
 
 
 @frozen(kw_only=True)
@@ -27,59 +26,60 @@ class BackupSettings:
     """How backups are taken."""
 
     target: str
-    """The target's address, for people; without secrets."""
+    """The target's address for display, without secrets."""
     tool: str
-    """This program and its version, for manifests."""
+    """The name and version of this program, for manifests."""
     s3_endpoint: str = ""
     s3_region: str = ""
     s3_addressing: str = ""
-    """For programs that read the target themselves; "" for the default."""
+    """The S3 fields are for programs that read the target themselves.  "" means the default."""
     environment: tuple[tuple[str, str], ...] = ()
-    """Environment variables that executors need to reach the target; everybody can read them."""
+    """The environment variables that executors need to reach the target.
+
+    A task's environment is public, so they must contain no secrets.
+    """
     interval: float = 1800.0
-    """Between two backups (coreos: 30 min)."""
+    """The time between two backups.  CoreOS uses 30 minutes."""
     jitter: float = 0.1
-    """The part of the interval by which clusters differ, so that not all back up at once."""
+    """The share of the interval by which clusters differ, so that they do not all back up at
+    once."""
     keep: Keep = field(factory=lambda: Keep(count=48))
     public_keys: tuple[str, ...] = ()
     drill_interval: float = 0.0
-    """Between two restore drills; 0: there are none."""
+    """The time between two restore drills, or 0 for no drills."""
     change_log_interval: float = 0.0
-    """A write is in the change log within so many seconds; 0: there is no change log."""
+    """A write reaches the change log within this time.  0 turns the change log off."""
     again_first: float = 30.0
-    """Wait after a failure; it doubles up to the interval."""
+    """The delay after a failed backup.  It doubles up to `interval`."""
     order_again: float = 5.0
-    """When to repeat an order without an answer."""
+    """The delay before an unanswered command to the executor is repeated."""
     silence: float = 30.0
-    """How long an executor may be silent before the backup counts as failed; it reports every 5
-    s."""
+    """The backup fails if the executor is silent for this long.  It reports every 5 seconds."""
     idle: float = 30.0
     """How long a transfer may stall."""
     limit: float = 900.0
-    """How long a backup may take (druid: 15 min), plus the time for its size at `slowest`."""
+    """The timeout of a backup (Druid uses 15 minutes).  `limit_of` adds time for its size."""
     slowest: float = SLOWEST
-    """Bytes per second."""
+    """The lowest expected transfer rate, in bytes per second."""
     look_again: float = 3600.0
     """How often the list of backups is read while nothing changes."""
 
     @property
     def retention(self) -> Retention:
+        """Return the policy that decides which backups are kept."""
         return Retention(self.keep, self.interval)
 
     def limit_of(self, size: int) -> float:
-        """How long a backup of `size` bytes may take."""
+        """Return the timeout for a backup of `size` bytes, in seconds."""
         return self.limit + size / self.slowest
-
-
-# Settings for restoring.  Durations are in seconds.
 
 
 @frozen(kw_only=True)
 class RestoreSettings:
-    """By default nothing is restored automatically."""
+    """How backups are restored.  By default, nothing is restored automatically."""
 
     source: Source | None = None
-    """The backup to make a new cluster from; None: it starts empty."""
+    """The backup that a new cluster starts from, or None for an empty cluster."""
     typed_at: str = ""
     """-restore-at as it was typed.  A relative time means another moment after each start."""
     meaning: str = ""
@@ -93,24 +93,28 @@ class RestoreSettings:
     s3_endpoint: str = ""
     s3_region: str = ""
     s3_addressing: str = ""
-    """For a backup that is given by its address; "" for the default."""
+    """The S3 fields are for a backup that is given by its address.  "" means the default."""
     attempts: int = 8
-    """After this many failed attempts the restore is given up."""
+    """The restore is abandoned after this many failed attempts."""
     again_first: float = 10.0
     again_most: float = 600.0
-    """Wait after a failed attempt; it doubles from the first value to the second."""
+    """The backoff after a failed attempt."""
     check_limit: float = 3600.0
     """How long it may take to find a backup and read it back."""
     limit: float = 900.0
-    """How long it may take to fetch the backup, and then to restore it, plus the time for its size
-    at `slowest`."""
+    """The timeout for fetching the backup, and again for restoring it.
+
+    The time to transfer its size at the rate `slowest` is added.
+    """
     slowest: float = SLOWEST
-    """Bytes per second."""
+    """The lowest expected transfer rate, in bytes per second."""
     idle: float = 30.0
     """How long a transfer may stall."""
     not_again: float = 3600.0
-    """How long after a restore there is no automatic one: a cluster that is lost again so soon has
-    another problem."""
+    """No automatic restore starts for this long after a restore.
+
+    A cluster that is lost again so soon has another problem.
+    """
 
 
 RESEED_TIMEOUT = 240.0
@@ -131,19 +135,19 @@ class RunMode(enum.Enum):
 
 
 class ReseedPolicy(enum.Enum):
-    """Whether a cluster is reseeded while old members out of reach might still serve."""
+    """Whether a cluster is reseeded while unreachable members might still serve."""
 
     TIMEOUT = "timeout"
-    """After the time-out, once Mesos has given them up."""
+    """The cluster is reseeded after the timeout, once Mesos has declared those members lost."""
     PROVEN = "proven"
-    """Only if the operator asks for it."""
+    """The cluster is then reseeded only if the operator asks for it."""
 
 
 class RollingUpdate(enum.Enum):
-    """Whether members that differ from the present flags are updated."""
+    """Whether members whose launch config differs from the current flags are updated."""
 
     MANUAL = "manual"
-    """Only if the operator asks for it."""
+    """They are updated only if the operator asks for it."""
     AUTO = "auto"
     OFF = "off"
 
@@ -157,31 +161,33 @@ class Restorer:
     uri: str
     sha256: str
     bumps: bool = False
-    """Whether it can raise the revision of what it restores."""
+    """Whether the program can raise the revision of the data that it restores."""
 
     @property
     def tool(self) -> Tool:
-        """As executors are told of it."""
+        """Return the program's description for a command to an executor."""
         return Tool(name=self.name, url=self.uri, sha256=self.sha256)
 
 
 @frozen(kw_only=True)
 class Artifacts:
-    """The programs that agents fetch.  A URI contains the file's hash, so a changed file has a new
-    URI."""
+    """The programs that agents fetch.
+
+    A URI contains the file's hash, so a changed file has a new URI.
+    """
 
     executor_uri: str
     etcd_uri: str
     etcd_sha256: str
     restorer: Restorer | None = None
     etcd_version: str = ""
-    """As printed by etcd itself; "" if it is not known."""
+    """The version that etcd itself prints, or "" if it is unknown."""
     kept: tuple[Artifacts, ...] = ()
-    """Those of earlier starts that can still be fetched, newest first."""
+    """The programs of the scheduler's earlier starts that can still be fetched, newest first."""
 
 
 class VolumeType(enum.Enum):
-    """The disk of the agent that has a member's volume."""
+    """The kind of agent disk that holds a member's volume."""
 
     ROOT = "root"
     """The disk of the agent's work directory."""
@@ -196,7 +202,7 @@ class VolumeSettings:
     """The persistent volumes of members."""
 
     size: float
-    """MiB; a whole disk may be larger."""
+    """The size in MiB.  A volume that takes a whole disk may be larger."""
     type: VolumeType = VolumeType.ROOT
     role: str
     """The Mesos role that volumes are reserved for."""
@@ -208,11 +214,11 @@ class TlsSettings:
     """How members use TLS."""
 
     lifetime: float
-    """The lifetime of their certificates."""
+    """The lifetime of the members' certificates."""
     optional: bool = False
-    """New members also accept clients without TLS, and use none among each other."""
+    """Whether new members also accept clients without TLS, and connect to each other without it."""
     authorities: tuple[str, ...] = ()
-    """The authorities that members trust, by short names; the first one signs certificates."""
+    """The short names of the CAs that members trust.  The first one signs certificates."""
     until: float = math.inf
     """When the first certificate in the signing CA's chain expires (Unix time)."""
     domain: str = ""
@@ -221,7 +227,7 @@ class TlsSettings:
 
 @frozen(kw_only=True)
 class Settings:
-    """Everything the controller may be told from outside."""
+    """The controller's whole configuration."""
 
     cluster_name: str
     framework_name: str
@@ -230,22 +236,24 @@ class Settings:
     cluster_size_given: bool = True
     """False if this is only the default, which must not resize an existing cluster."""
     adopt: tuple[str, ...] = ()
-    """Client URLs of a living cluster that is to be taken in; (): the cluster begins here."""
+    """The client URLs of a running external cluster to adopt; empty for a new cluster."""
     adopt_accept: tuple[str, ...] = ()
-    """Blockers of the adoption that the operator accepts: some of `moving.losses.ACCEPTABLE`."""
+    """The adoption blockers that the operator accepts, from `migration.losses.ACCEPTABLE`."""
     start_empty: tuple[str, ...] = ()
-    """The newest backup of each earlier cluster that the operator gives up."""
+    """The newest backup of each earlier cluster whose data the operator has chosen to abandon."""
     run_mode: RunMode = RunMode.RUN
     etcd_options: tuple[str, ...] = ()
     """Options for etcd, each as `--name=value`."""
     auto_compaction: str = ""
-    """How long etcd keeps history, for its `--auto-compaction-retention`; "0": for ever; "": as
-    before, or AUTO_COMPACTION for a new cluster."""
+    """How long etcd keeps history, for its `--auto-compaction-retention`.
+
+    "0" means for ever.  "" keeps the saved value, or means AUTO_COMPACTION for a new cluster.
+    """
 
     tls: TlsSettings | None = None
-    """None: members do not use TLS."""
+    """The TLS settings, or None if members do not use TLS."""
     plain_metrics: bool = False
-    """New members have a port of their own for metrics, without TLS."""
+    """Whether new members get a separate port that serves metrics without TLS."""
     task_user: str = ""
     """The account that members run as; "" for that of the framework."""
     container_image: str = ""
@@ -254,13 +262,13 @@ class Settings:
     """The Mesos role whose offers this scheduler gets."""
     single_instance_per_agent: bool = True
     constraints: tuple[Constraint, ...] = ()
-    """Placement constraints; no launch breaks one."""
+    """The placement constraints, which every launch obeys."""
     cpus: float = 1.0
     memory: float = 2048.0
     disk: float = 4096.0
-    """These three are per member, for etcd and its executor together."""
+    """`cpus`, `memory` and `disk` are per member, for etcd and its executor together."""
     volumes: VolumeSettings | None = None
-    """None: new members keep their data in their sandboxes."""
+    """The settings for persistent volumes, or None if new members keep their data in sandboxes."""
     quota_bytes: int = 1024 * 1024 * 1024
     """etcd's `--quota-backend-bytes`: at most a quarter of the volume, or of `disk` without one, as
     reseeding needs room for copies of the data."""
@@ -274,59 +282,71 @@ class Settings:
     """How long a graceful stop of etcd may take."""
 
     refuse: float = 15.0
-    """How long Mesos does not repeat a declined offer (the original's default)."""
+    """How long Mesos does not repeat a declined offer.  The default is the original etcd-mesos'."""
     gang_limit: float = 0.25
-    """How long offers for some members of a new cluster are held while others are missing; then all
-    are declined."""
+    """How long a bootstrap holds offers for some members while it lacks offers for the rest.
+
+    Then it declines them all.
+    """
     gather_again: float = 1.0
-    """After that, no offers are requested for up to this long, different for each framework; it
-    doubles up to `refuse`."""
+    """The longest delay before a bootstrap asks for offers again after it declined them all.
+
+    Each framework waits for a different time.  The limit doubles up to `refuse`.
+    """
     place_limit: float = 60.0
     """How long an offer is held for a member that is being added to etcd's list."""
     bootstrap_limit: float = 180.0
-    """How long after its launch a new cluster may take until a quorum of its tasks has reached
-    TASK_STARTING; that includes fetching the programs."""
+    """How long a quorum of a new cluster's tasks may take from launch to TASK_STARTING.
+
+    That includes fetching the programs.
+    """
     join_limit: float = 60.0
     """How long the last members of a new cluster that already serves may take to join."""
     retry_first: float = 2.0
     retry_most: float = 120.0
-    """Wait between failed attempts to start the cluster or to add a member; it doubles from the
-    first value to the second.  A new member that ends within `retry_most` counts as failed."""
+    """The backoff between failed attempts to start the cluster or to add a member.
+
+    A new member that exits within `retry_most` counts as a failed attempt.
+    """
 
     probe_interval: float = 2.0
-    """Between two probes of a member while all is well."""
+    """The time between two probes of a member while all is well."""
     probe_interval_settling: float = 0.05
-    """The same while a cluster is about to become healthy; short, so that it starts quickly."""
+    """The probe interval while a cluster is about to become healthy.  It is short for a fast
+    start."""
     probe_interval_joining: float = 0.5
-    """The same until a member's executor reports that it serves, or while there is no leader; and
-    the shortest interval for members that have been silent for longer than `probe_patience`."""
+    """The probe interval until a member's executor reports that it serves, or without a leader.
+
+    It is also the shortest interval for members that have been silent for longer than
+    `probe_patience`.
+    """
     probe_patience: float = 5.0
     """How long the probes of a member or a quorum may fail before it counts as silent."""
     stuck_after: float = 15.0
     """How long a member may apply nothing, while a quorum commits, before it counts as stuck."""
     compare_interval: float = 0.0
-    """Between two comparisons of the members' data; 0: they are never compared."""
+    """The time between two comparisons of the members' data, or 0 for no comparisons."""
 
     agent_backoff: float = 300.0
     agent_backoff_max: float = 4800.0
     """How long an agent is avoided after a launch or a member failed there; it doubles with every
     failure in a row, from the first value to the second."""
     elsewhere: float = 10.0
-    """How long an offer of such an agent is held while others may come."""
+    """How long an offer from an avoided agent is held, in the hope of an offer from another."""
     member_timeout: float = 60.0
-    """How long a member may be out of reach or silent before it is replaced."""
+    """How long a member may be unreachable or silent before it is replaced."""
     learner_limit: float = 300.0
     """How long a new member may take from its launch until it can be promoted (k3s: 5 min)."""
     membership_interval: float = 10.0
-    """Between two readings of etcd's member list while nothing is being changed."""
+    """The time between two reads of etcd's member list while nothing is being changed."""
     change_first: float = 0.5
     change_most: float = 15.0
-    """Wait after a membership change that etcd refused or did not answer; it doubles from the first
-    value to the second."""
+    """The backoff after a membership change that etcd refused or did not answer."""
     unsettled_again: float = 0.5
+    """The delay after etcd refused a change because its members have been connected for less than 5
+    seconds (its HealthInterval)."""
     unsettled_limit: float = 6.0
-    """Wait after a change that etcd refused because its members have been connected for less than
-    5 s (its HealthInterval), and how long that is repeated before the waits grow."""
+    """How long such a change is retried at that rate, before the backoff applies."""
 
     rolling_update: RollingUpdate = RollingUpdate.MANUAL
     allow_mixed_versions: bool = False
@@ -341,14 +361,18 @@ class Settings:
     auto_reseed: bool = True
     """Whether a cluster that has lost its quorum is reseeded automatically."""
     reseed_timeout: float = RESEED_TIMEOUT
-    """How long quorum must be lost before a reseed (the original's default).  There is no wait if
-    so many members are dead that no second cluster can serve."""
+    """How long quorum must be lost before a reseed.  The default is the original etcd-mesos'.
+
+    There is no wait if so many members are dead that no second cluster can serve.
+    """
     load_limit: float = 1200.0
-    """How much longer that is while members that would make a quorum read their data."""
+    """How much longer a reseed waits while members that would make a quorum load their data."""
     reseed_policy: ReseedPolicy = ReseedPolicy.TIMEOUT
     watch_gap: float = 10.0
-    """The time between two checks of a lost quorum counts only up to this: a scheduler that was
-    stopped in between has seen nothing."""
+    """The longest gap between two checks of a lost quorum that counts as continuous observation.
+
+    A scheduler that was suspended in between has seen nothing.
+    """
     measure_limit: float = 60.0
     """How long survivors may take to save a snapshot."""
     hold_patience: float = 15.0
@@ -356,70 +380,77 @@ class Settings:
     copy_limit: float = 300.0
     """How long it may take to make a snapshot from a copy of the data."""
     seed_limit: float = 180.0
-    """How long a seed may take from the order until it serves."""
+    """How long a seed may take from its command until it serves."""
     order_again: float = 5.0
-    """When to repeat an order that no report has answered."""
+    """The delay before an unanswered command to an executor is repeated."""
     reseed_again: float = 60.0
     reseed_again_most: float = 3600.0
-    """Wait after a failed attempt to reseed; it doubles from the first value to the second."""
+    """The backoff after a failed reseed."""
     check_log_again: float = 30.0
-    """Between two questions whether etcd 3.7 could read the log of a member."""
+    """The time between two checks of whether etcd 3.7 could read a member's raft log."""
     ask_kept_again: float = 600.0
-    """How often executors are asked what they still keep of earlier reseeds."""
+    """How often executors are asked which data they still keep from earlier reseeds."""
     keep_for: float = 86400.0
-    """How long all members must have served before that is deleted."""
+    """How long all members must have served before that data is deleted."""
     wall_clock: float = 0.0
-    """Unix time at 0 on the controller's own clock: what times on record and those of Mesos are
-    compared with, and people are shown.  The plan of nothing else depends on it."""
+    """The Unix time at which the controller's monotonic clock was 0.
+
+    It is used only to compare with times in the record or from Mesos, and to display times.
+    """
 
     backups: BackupSettings | None = None
-    """None: no backups are taken."""
+    """The backup settings, or None if no backups are taken."""
     restore: RestoreSettings = field(factory=RestoreSettings)
 
     elected: bool = False
     """Whether there is an election; without one, this scheduler leads from the start."""
     standby_look: float = 5.0
-    """How often a standby reads the record, only to show it."""
+    """How often a standby reads the record, which it only displays."""
     subscribe_first: float = 0.5
     subscribe_most: float = 2.0
-    """Wait between attempts to subscribe; it doubles from the first value to the second, which is
-    short, as nothing is repaired in the meantime."""
+    """The backoff between attempts to subscribe.  It is short, as nothing is repaired meanwhile."""
     not_ready_again: float = 0.2
+    """The delay between attempts to subscribe while the master is still starting."""
     not_ready_limit: float = 60.0
-    """Wait between attempts while the master is still starting, and how long that goes on before
-    they count as failures (Mesos may take a minute to read its registry)."""
+    """How long until those attempts count as failures.  Mesos may read its registry for a
+    minute."""
     read_record_again: float = 15.0
-    """Wait after the record could not be read."""
+    """The delay after the record could not be read."""
     save_again_first: float = 0.5
     save_again_most: float = 60.0
-    """Wait after the record could not be written; it doubles from the first value to the second, as
-    a full disk stays full for hours."""
+    """The backoff after the record could not be saved.  A full disk can stay full for hours."""
     reconcile_first: float = 2.0
     reconcile_most: float = 30.0
-    """Wait between explicit reconciliations (dcos-commons: 4 to 30 s)."""
+    """The backoff between explicit reconciliations.  dcos-commons uses 4 to 30 seconds."""
     reconcile_all: float = 900.0
-    """Between implicit reconciliations (Mesos' high-availability guide: 15 min)."""
+    """The time between implicit reconciliations.  Mesos' high-availability guide uses 15
+    minutes."""
     kill_again: float = 5.0
-    """How long after the grace period an unanswered KILL is followed by a SHUTDOWN; then how often
-    that is repeated."""
+    """How long after the grace period a SHUTDOWN follows an unanswered KILL.
+
+    The SHUTDOWN is then repeated at this interval.
+    """
     revision_interval: float = 60.0
-    """How often the highest revision seen is recorded when nothing else changes."""
+    """How often the highest revision seen is saved when nothing else changes."""
 
     @property
     def change_log(self) -> float:
-        """Within how many seconds a write is in the change log; 0 if there is none."""
+        """Return the seconds within which a write reaches the change log, or 0 without a log."""
         return self.backups.change_log_interval if self.backups is not None else 0.0
 
     @property
     def origin_flag(self) -> str:
-        """The -adopt or -restore-from that gives a new cluster its data; "" if there is none."""
+        """Return the -adopt or -restore-from flag that gives a new cluster its data, or ""."""
         if self.adopt:
             return f"-adopt={','.join(sorted(map(shown, self.adopt)))}"
         if (source := self.restore.source) is None:
             return ""
-        at = f" -restore-at={self.restore.typed_at or source.at}" if source.at else ""
-        return f"-restore-from={evolve(source, at=None)}{at}"
+        at_flag = f" -restore-at={self.restore.typed_at or source.at}" if source.at else ""
+        return f"-restore-from={evolve(source, at=None)}{at_flag}"
 
 
 LARGEST = 7
-"""etcd's FAQ: "an etcd cluster probably should have no more than seven nodes"."""
+"""The maximum cluster size.
+
+etcd's FAQ says: "an etcd cluster probably should have no more than seven nodes".
+"""

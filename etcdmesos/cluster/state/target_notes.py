@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.record import Record
 
 @frozen(kw_only=True)
 class TargetNotes:
-    """Each field is stored under its own name, unless it has its default."""
+    """Each field is stored in `Record.extensions` under its name, unless it has its default."""
 
     newest_backup: str = ""
     """The target is known to have this backup, which was taken with a quorum."""
@@ -31,7 +31,7 @@ _NAMES = frozenset(fields_dict(TargetNotes))
 
 
 def notes_of(record: Record) -> TargetNotes:
-    """Return the notes in `record`."""
+    """Return the notes about the backup target that are stored in `record.extensions`."""
     return TargetNotes(**{name: record.extensions[name] for name in _NAMES & {*record.extensions}})
 
 
