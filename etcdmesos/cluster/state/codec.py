@@ -211,12 +211,15 @@ def _unpack_past(recovery: Stored, **patterns: str) -> Stored:
     `patterns` maps each field to a regular expression that captures its value.  They are tried in
     order on the last remaining entry of the list.
     """
-    unpacked, past = dict(recovery), recovery["past"]
+    unpacked = dict(recovery)
+    past = recovery["past"]
     if past and past[0] == "no operator has acknowledged the possible loss of writes":
-        unpacked["unacknowledged"], past = True, past[1:]
+        unpacked["unacknowledged"] = True
+        past = past[1:]
     for name, pattern in patterns.items():
         if past and (match := re.fullmatch(pattern, past[-1], re.DOTALL)):
-            unpacked[name], past = match[1], past[:-1]
+            unpacked[name] = match[1]
+            past = past[:-1]
     return {**unpacked, "past": past}
 
 

@@ -122,7 +122,9 @@ class Constraint:
 
 def _validate(constraint: Constraint) -> None:
     """Raise ValueError if the constraint's field is invalid, or its operator rejects its value."""
-    name, operator, value = constraint.field, constraint.operator, constraint.value
+    name = constraint.field
+    operator = constraint.operator
+    value = constraint.value
     if not name:
         raise ValueError(f"{constraint}: the field is missing")
     if name.startswith("@") and name not in _PROPERTIES:
@@ -256,7 +258,8 @@ def _short_rows(text: str) -> list[list[str]]:
 
 def _split(text: str, separator: str, max_splits: int = -1) -> list[str]:
     """Split `text` at each unescaped `separator`, at most `max_splits` times."""
-    parts, begin = [""], 0
+    parts = [""]
+    begin = 0
     for match in re.finditer(rf"\\?{separator}", text):
         parts[-1] += text[begin : match.start()]
         begin = match.end()

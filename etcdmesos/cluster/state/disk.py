@@ -37,18 +37,17 @@ class Disk:
 
     def seeing(self, totals: Fsyncs, now: float) -> Self:
         """Return the disk's state after a new reading of etcd's fsync totals."""
-        read, before = evolve(self, read_at=now + READ_INTERVAL_SECONDS, totals=totals), self.totals
+        disk = evolve(self, read_at=now + READ_INTERVAL_SECONDS, totals=totals)
+        before = self.totals
         if before is None:
-            return read
-        new = Fsyncs(count=totals.count - before.count, seconds=totals.seconds - before.seconds)
-        if new.count <= 0 or new.seconds < 0:
-            return read  # no fsync has finished, or etcd has restarted
-        read = evolve(read, intervals=(*self.intervals, new)[-SLOW_INTERVALS:])
-        lasting = (
-            sum(interval.mean >= SLOW_FSYNC_SECONDS for interval in read.intervals)
-            == SLOW_INTERVALS
-        )
-        return evolve(read, slow=lasting or (self.slow and not read.fast))
+            return disk
+        delta = Fsyncs(count=totals.count - before.count, seconds=totals.seconds - before.seconds)
+        if delta.count <= 0 or delta.seconds < 0:
+            return disk  # no fsync has finished, or etcd has restarted
+        disk = evolve(disk, intervals=(*self.intervals, delta)[-SLOW_INTERVALS:])
+        slow_count = sum(interval.mean >= SLOW_FSYNC_SECONDS for interval in disk.intervals)
+        became_slow = slow_count == SLOW_INTERVALS
+        return evolve(disk, slow=became_slow or (self.slow and not disk.fast))
 
     @property
     def still_slow(self) -> bool:
@@ -58,10 +57,8 @@ class Disk:
     @property
     def fast(self) -> bool:
         """Return whether the disk is known to be fast.  It can be neither slow nor fast."""
-        return (
-            sum(interval.mean < FAST_FSYNC_SECONDS for interval in self.intervals[-FAST_INTERVALS:])
-            == FAST_INTERVALS
-        )
+        latest = self.intervals[-FAST_INTERVALS:]
+        return sum(interval.mean < FAST_FSYNC_SECONDS for interval in latest) == FAST_INTERVALS
 
     @property
     def latency(self) -> float | None:

@@ -50,5 +50,6 @@ class Growth:
         ]
         if not earlier:
             return None
-        lowest, last = min(reversed(earlier), key=lambda sample: sample.in_use), self.samples[-1]
+        lowest = min(reversed(earlier), key=lambda sample: sample.in_use)
+        last = self.samples[-1]
         return max(0.0, (last.in_use - lowest.in_use) / (last.at - lowest.at))

@@ -37,7 +37,8 @@ class Protections:
     @classmethod
     def of(cls, settings: Settings) -> Protections:
         """Return the protections that one scheduler is configured with."""
-        backups, timeout = settings.backups, settings.reseed_timeout
+        backups = settings.backups
+        timeout = settings.reseed_timeout
         endpoint = backups.s3_endpoint if backups and backups.target.startswith("s3:") else ""
         return cls(
             target=backups.target if backups else "",
