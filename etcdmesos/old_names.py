@@ -1,10 +1,11 @@
-"""Makes old names work: of modules, and of what is in them.
+"""Installs the aliases in `released_names.py`, for modules and for the names in them.
 
-Whoever uses one is told the new one by a DeprecationWarning, and gets the very same object.  The
-modules themselves know nothing of it.  `released_names.py` has the tables.
+A program that uses an old name gets the same object as under the new name, and a
+DeprecationWarning.  The renamed modules contain no code for this.
 
-Nothing of this stands in the tracebacks of programs that use no old name: calls are translated only
-where a module was imported by its old path, as the releases with old arguments had it.
+The aliases must not appear in the tracebacks of programs that use no old name.  So functions are
+wrapped to accept old argument names only after a module was imported by its old path, which every
+release with those arguments required.
 """
 
 from __future__ import annotations
@@ -23,19 +24,19 @@ from etcdmesos import released_names
 
 
 def install() -> None:
-    """Have old names found from now on."""
+    """Install the import hook that resolves old names."""
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         # First, or a moved package would load its modules a second time under their old names.
         sys.meta_path.insert(0, _Finder())
 
 
-def present(module: str) -> str:
-    """What `module` is called now."""
+def current_path(module: str) -> str:
+    """Return the current import path of `module`."""
     parts = module.split(".")
     for count in range(len(parts), 0, -1):
         moved = released_names.MODULES.get(".".join(parts[:count]))
         if moved is not None:
-            return present(".".join([moved, *parts[count:]]))
+            return current_path(".".join([moved, *parts[count:]]))
     return module
 
 
@@ -44,7 +45,7 @@ def _warn(old: str, new: str) -> None:
 
 
 class _Finder:
-    """Finds moved modules, and puts the old names into those that have some."""
+    """An import hook that finds moved modules, and adds aliases to modules with old names."""
 
     def __init__(self) -> None:
         places = (*released_names.MEMBERS, *released_names.ARGUMENTS, *released_names.UNUSED)
@@ -53,10 +54,10 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> importlib.machinery.ModuleSpec | None:
-        """What importlib asks of a finder; None where there is nothing to be done."""
+        """Return the spec of a module that has moved or has old names, or None for any other."""
         if not name.startswith("etcdmesos."):
             return None
-        new = present(name)
+        new = current_path(name)
         if new != name:
             return importlib.machinery.ModuleSpec(name, _Moved(name, new))  # type: ignore[arg-type]
         if name not in self._with_old_names:
@@ -70,32 +71,33 @@ class _Finder:
 
 
 class _Moved:
-    """Loads the module of the new name under the old one: it is one object."""
+    """A loader that makes the old path and the new path refer to the same module object."""
 
     used = False
     """Whether this program has imported anything by an old path."""
 
     def __init__(self, old: str, new: str) -> None:
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
         self._spec: importlib.machinery.ModuleSpec | None = None
 
     def create_module(self, _: importlib.machinery.ModuleSpec) -> ModuleType:
         _warn(self._old, self._new)
         if not _Moved.used:
             _Moved.used = True
-            for name, known in tuple(sys.modules.items()):
-                if name == known.__name__ and name.startswith("etcdmesos."):
-                    add_old_arguments(known)
+            for name, loaded in tuple(sys.modules.items()):
+                if name == loaded.__name__ and name.startswith("etcdmesos."):
+                    add_old_arguments(loaded)
         module = importlib.import_module(self._new)
         self._spec = module.__spec__
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._spec  # importlib has given it that of the old name
+        module.__spec__ = self._spec  # importlib has replaced it with the old path's spec
 
 
 class _WithOldNames:
-    """Another loader's module, which answers to old names, too."""
+    """Wraps another loader, and adds the old names to the module that it loads."""
 
     def __init__(self, loader: Any) -> None:
         self._loader = loader
@@ -109,52 +111,54 @@ class _WithOldNames:
         if _Moved.used:
             add_old_arguments(module)
 
-    # Python leaves out the frames of its own import machinery, which it knows by this.
+    # Tracebacks omit the frames of Python's import machinery, which they recognize by this name.
     exec_module.__code__ = exec_module.__code__.replace(
         co_filename="<frozen importlib._bootstrap_external>"
     )
 
 
 def add_old_names(module: ModuleType) -> None:
-    """Let `module` answer to the old names that the tables have for it."""
+    """Add the old names of `module`, and of its classes' members."""
     here = module.__name__
     if names := released_names.NAMES.get(here):
-        module.__getattr__ = _lookup(here, names)  # type: ignore[method-assign]
-    for place, kind in _classes(module, released_names.MEMBERS):
+        module.__getattr__ = _alias_getter(here, names)  # type: ignore[method-assign]
+    for place, cls in _classes(module, released_names.MEMBERS):
         for old, new in released_names.MEMBERS[place].items():
-            setattr(kind, old, _Member(f"{place}.{old}", new))
-    for place, kind in _classes(module, released_names.UNUSED):
+            setattr(cls, old, _Member(f"{place}.{old}", new))
+    for place, cls in _classes(module, released_names.UNUSED):
         for old, value in released_names.UNUSED[place].items():
-            setattr(kind, old, _Unused(f"{place}.{old}", old, value))
+            setattr(cls, old, _Unused(f"{place}.{old}", old, value))
 
 
 def add_old_arguments(module: ModuleType) -> None:
-    """Let the functions and classes of `module` take arguments by their old names."""
-    for place, kind in _classes(module, released_names.MEMBERS):
-        fields = {field.name for field in getattr(kind, "__attrs_attrs__", ())}
+    """Wrap the functions and classes of `module`, so that they accept old argument names."""
+    for place, cls in _classes(module, released_names.MEMBERS):
+        fields = {field.name for field in getattr(cls, "__attrs_attrs__", ())}
         members = released_names.MEMBERS[place]
-        if taken := {old: new for old, new in members.items() if new in fields}:
-            kind.__init__ = _translated(kind.__init__, taken)
+        if renamed_fields := {old: new for old, new in members.items() if new in fields}:
+            cls.__init__ = _accepting_old_names(cls.__init__, renamed_fields)
     for place, arguments in released_names.ARGUMENTS.items():
         if place.startswith(f"{module.__name__}:"):
             *owner, name = place.split(":")[1].split(".")
             home = getattr(module, owner[0]) if owner else module
             value = getattr(home, name)
             if isinstance(value, type):
-                value.__init__ = _translated(value.__init__, arguments)  # type: ignore[misc]
+                value.__init__ = _accepting_old_names(value.__init__, arguments)  # type: ignore[misc]
             else:
-                setattr(home, name, _translated(value, arguments))
+                setattr(home, name, _accepting_old_names(value, arguments))
 
 
 def _classes(module: ModuleType, table: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
-    """The entries of a table, by `module:class`, that are for this module."""
+    """Yield each `module:class` key of `table` that belongs to `module`, with its class."""
     for place in table:
         home, _, name = place.partition(":")
         if home == module.__name__:
             yield place, getattr(module, name)
 
 
-def _lookup(module: str, names: Mapping[str, str]) -> Callable[[str], Any]:
+def _alias_getter(module: str, names: Mapping[str, str]) -> Callable[[str], Any]:
+    """Return a module-level `__getattr__` that resolves the old `names`."""
+
     def find(name: str) -> Any:
         if name not in names:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
@@ -166,10 +170,11 @@ def _lookup(module: str, names: Mapping[str, str]) -> Callable[[str], Any]:
 
 
 class _Member:
-    """An old name of a method, field or property."""
+    """A descriptor that forwards an old name to the renamed method, field or property."""
 
     def __init__(self, old: str, new: str) -> None:
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
 
     def __get__(self, instance: object | None, owner: type) -> Any:
         _warn(self._old, self._new)
@@ -178,7 +183,7 @@ class _Member:
 
 
 class _Unused:
-    """An old member of an enum, equal to none of those there are."""
+    """A descriptor for a removed enum member.  Its value equals none of the current members."""
 
     def __init__(self, place: str, name: str, value: str) -> None:
         self._place = place
@@ -189,13 +194,17 @@ class _Unused:
         return self._value
 
 
-def _translated(call: Callable[..., Any], arguments: Mapping[str, str]) -> Callable[..., Any]:
+def _accepting_old_names(
+    call: Callable[..., Any], arguments: Mapping[str, str]
+) -> Callable[..., Any]:
+    """Wrap `call`, so that it also accepts the old names in `arguments` as keywords."""
+
     @wraps(call)
-    def translated(*given: Any, **named: Any) -> Any:
-        for old in arguments.keys() & named.keys():
+    def translated(*args: Any, **kwargs: Any) -> Any:
+        for old in arguments.keys() & kwargs.keys():
             _warn(f"the argument {old} of {call.__qualname__}", arguments[old])
-            named[arguments[old]] = named.pop(old)
-        return call(*given, **named)
+            kwargs[arguments[old]] = kwargs.pop(old)
+        return call(*args, **kwargs)
 
     translated.old_arguments = arguments  # type: ignore[attr-defined]
     return translated

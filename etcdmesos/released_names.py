@@ -1,7 +1,7 @@
-"""Old names that lead to the new ones: programs written against a release go on running.
+"""Maps released names to current ones, so that programs written against a release keep running.
 
-`make released-names` writes the table of modules; what is renamed in documented ones gets a line by
-hand.  `old_names.py` makes the old names work.
+`make released-names` generates the table of modules.  When you rename something in a documented
+module, add it to the other tables by hand.  `old_names.py` installs the aliases.
 """
 
 from __future__ import annotations
@@ -687,7 +687,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "PAUSE_AFTER_ERROR": "etcdmesos.statemachine.loop:PAUSE_AFTER_ERROR"
     },
 }
-"""By module as it is called now: its old names, and `name` or `module:name` for each."""
+"""By current module: its old names, each with its replacement as `name` or `module:name`."""
 
 MEMBERS: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.cluster.placement.selection:Candidate": {"shunned": "backed_off"},
@@ -734,8 +734,8 @@ MEMBERS: Mapping[str, Mapping[str, str]] = {
         "actions": "before",
     },
 }
-"""By `module:class` as they are called now: old methods, fields and properties.  Constructors take
-the old names of fields, too."""
+"""By current `module:class`: the old names of its methods, fields and properties.  Constructors
+also accept the old names of fields."""
 
 ARGUMENTS: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.simulation.oracles.books:oracle": {"promise": "invariant"},
@@ -757,9 +757,11 @@ ARGUMENTS: Mapping[str, Mapping[str, str]] = {
         "event": "trigger",
     },
 }
-"""By `module:function`, `module:class` or `module:class.method`, as they are now: old names of
-arguments."""
+"""By current `module:function`, `module:class` or `module:class.method`: old argument names."""
+
+CHART_FUNCTIONS: Mapping[str, Mapping[str, str]] = {"cluster": {}, "executor": {}, "proxy": {}}
+"""By chart: the old names of its conditions and actions, for `variant()` and for copied charts."""
 
 UNUSED: Mapping[str, Mapping[str, str]] = {"etcdmesos.cluster.state.record:Step": {"GONE": "gone"}}
-"""By `module:enum` as they are called now: old members that nothing ever was, and their values.
-Programs may still compare with them."""
+"""By current `module:enum`: removed members and their values.  No release ever produced them, but
+programs may still compare with them."""

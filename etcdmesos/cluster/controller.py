@@ -70,6 +70,7 @@ from etcdmesos.cluster.state.model import Context, Leadership, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks import stopping
+from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
@@ -236,6 +237,7 @@ class Controller(controller.Controller[Context, Model, Record]):
     """The controller runs events through the cluster's chart.  All state is in the model."""
 
     context = Context
+    _old_function_names = CHART_FUNCTIONS[CHART]
     check = staticmethod(check)
     """This checks the invariants of each step.  A subclass in the simulation turns it off."""
 

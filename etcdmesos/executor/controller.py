@@ -43,6 +43,7 @@ from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Proce
 from etcdmesos.executor.settings import RESTARTS_MAX, Settings
 from etcdmesos.executor.termination import launch_blocker
 from etcdmesos.protocol.member_spec import of_a_drain
+from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.asking import under_way
 from etcdmesos.statemachine.context import SOON, changed
@@ -272,6 +273,7 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
     """The executor's chart and step function.  All state is in the model, not in this object."""
 
     context = Context
+    _old_function_names = CHART_FUNCTIONS[CHART]
     check = staticmethod(check)
     """The check of the invariants.  A subclass in the simulation turns it off."""
 

@@ -16,6 +16,7 @@ from etcdmesos.proxy import model as proxy
 from etcdmesos.proxy import routing
 from etcdmesos.proxy.model import Context, Model, RunningFront, Settings
 from etcdmesos.proxy.routing import Condition
+from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.definition import read
@@ -334,6 +335,8 @@ def leave(context: Context) -> Context:
 
 class Controller(controller.Controller[Context, Model, None]):
     """Runs the proxy's state chart."""
+
+    _old_function_names = CHART_FUNCTIONS["proxy"]
 
     def __init__(self) -> None:
         super().__init__(read("proxy"), functions={**vars(proxy), **globals()})

@@ -7,11 +7,14 @@ matches the model.  Finally, that state's `reconcile` actions decide which comma
 from __future__ import annotations
 
 import math
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from inspect import isasyncgenfunction, iscoroutinefunction
 from types import FunctionType, ModuleType
 from typing import Any, Generic, Self, TypeVar
+
+from attrs import evolve
 
 from etcdmesos.errors import IllegalEvent, InvariantBroken
 from etcdmesos.statemachine.asking import ended, ended_by, find
@@ -61,6 +64,8 @@ class Controller(Generic[C, M, R]):
     context: Callable[..., C] = StepContext  # type: ignore[assignment]
     """Creates the context of a step: StepContext, or your own subclass."""
     _is_variant = False
+    _old_function_names: Mapping[str, str] = {}
+    """The current name of each condition and action that an earlier release called otherwise."""
 
     def __init__(
         self,
@@ -86,6 +91,7 @@ class Controller(Generic[C, M, R]):
 
         Pass the model's class as `model` to check now that RecordText can store it.
         """
+        definition = self._with_current_names(definition)
         if functions is not None:
             if events is None:
                 # A base class of other events counts as an event only if the chart lists it.
@@ -124,6 +130,27 @@ class Controller(Generic[C, M, R]):
             definition, bound(definition, conditions, classes), bound(definition, actions, classes)
         )
 
+    def _current_name(self, name: str) -> str:
+        """Return the current name of a condition or action, and warn if `name` is an old one."""
+        current = self._old_function_names.get(name, name)
+        if current != name:
+            warnings.warn(f"{name} was renamed to {current}", DeprecationWarning, stacklevel=4)
+        return current
+
+    def _with_current_names(self, definition: Definition) -> Definition:
+        """Return `definition`, which may be a copy of a released chart, with current names."""
+        if not self._old_function_names:
+            return definition
+        transitions = tuple(
+            evolve(
+                transition,
+                conditions=tuple(map(self._current_name, transition.conditions)),
+                before=tuple(map(self._current_name, transition.before)),
+            )
+            for transition in definition.transitions
+        )
+        return evolve(definition, transitions=transitions)
+
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
         """Process `event` at time `now`, in seconds on a clock that never goes backwards.
 
@@ -139,14 +166,16 @@ class Controller(Generic[C, M, R]):
 
         Use it to inject a bug and check that the tests detect it.
         """
-        variant, chart = copy(self), self.chart
+        variant = copy(self)
+        chart = self.chart
+        functions = {self._current_name(name): function for name, function in functions.items()}
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
         tables = (
             {name: functions.get(name, function) for name, function in table.items()}
             for table in self._tables
         )
-        variant._bind(definition or chart.definition, *tables)
+        variant._bind(self._with_current_names(definition or chart.definition), *tables)
         variant._is_variant = True
         return variant
 

@@ -50,7 +50,7 @@ for module in released_names.MODULES:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         old = importlib.import_module(module)
-    new = old_names.present(module)
+    new = old_names.current_path(module)
     assert f"{module} was renamed to {new}" in [str(warning.message) for warning in caught], module
     assert old is importlib.import_module(new), module
 """
