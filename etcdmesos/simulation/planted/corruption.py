@@ -8,7 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups import schedule
 from etcdmesos.cluster.corruption import alarm, comparing
-from etcdmesos.cluster.membership import changes, replacement
+from etcdmesos.cluster.membership import next_change, removal
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.commands import DisarmAlarm
@@ -72,7 +72,7 @@ def disarms_at_once() -> Cores:
 def adds_beside_a_disagreement() -> Cores:
     """A dead member is replaced although the two others differ.  The new one gets the damaged
     leader's snapshot, and the two outvote the sound member."""
-    return replacing(scheduler_with(), replacement, disagree=lambda _: False)
+    return replacing(scheduler_with(), next_change, disagree=lambda _: False)
 
 
 @planted("damaged_members_leave")
@@ -112,4 +112,4 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 @planted("damaged_data_is_kept")
 def discards_corrupt_data() -> Cores:
     """A corrupt member is removed like a dead one: its task is killed, and its data is deleted."""
-    return replacing(scheduler_with(), changes, after_corruption=lambda *_: ())
+    return replacing(scheduler_with(), removal, after_corruption=lambda *_: ())
