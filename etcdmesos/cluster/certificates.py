@@ -1,8 +1,8 @@
-"""Certificates for members: which executor gets one, and with which names.
+"""These actions issue the members' certificates, at the request of their executors.
 
-An executor only sends its public key.  The names and addresses in the certificate are those on
-record for the member whose task it runs, so that it can't get another member's.  Requests are not
-remembered here: an executor without an answer asks again.
+An executor must never get another member's certificate.  So it sends only its public key, and the
+names and addresses are taken from the record of the member whose task it runs.  Requests are not
+queued: an executor that gets no answer asks again.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from etcdmesos.statemachine.step import Event
 
 
 def take_certificate_request(context: Context) -> Context:
-    """Have the key of a member's executor signed, for that member."""
+    """Have a certificate signed for a member, if its executor's message is a valid request."""
     model, event = context.model, event_of(context, e.ExecutorSaid)
-    request = _request(event)
+    request = _decode_request(event)
     tls = model.settings.tls
     if (
         request is None
         or tls is None
         or not model.in_charge
         or certificate_request_blocker(event, model)
-        or _being_signed(model, request)
+        or _signing_in_progress(model, request)
     ):
         return context
     member = model.record.holder(request.task_id)
@@ -51,13 +51,16 @@ def take_certificate_request(context: Context) -> Context:
     )
 
 
-def _being_signed(model: Model, request: CertificateRequest) -> bool:
-    """After this scheduler stood still, a minute of requests comes at once."""
+def _signing_in_progress(model: Model, request: CertificateRequest) -> bool:
+    """Return whether a certificate is already being signed for this task and key.
+
+    Executors repeat their requests, so a scheduler that was stalled receives many copies at once.
+    """
     return any(
-        one.under_way
-        and isinstance(one.command, SignCertificate)
-        and (one.command.task_id, one.command.public_key) == (request.task_id, request.public_key)
-        for one in model.commands_asked
+        sent.under_way
+        and isinstance(sent.command, SignCertificate)
+        and (sent.command.task_id, sent.command.public_key) == (request.task_id, request.public_key)
+        for sent in model.commands_asked
     )
 
 
@@ -66,7 +69,7 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
 
     The result is also None if `event` requests no certificate.
     """
-    request = _request(event) if isinstance(event, e.ExecutorSaid) else None
+    request = _decode_request(event) if isinstance(event, e.ExecutorSaid) else None
     if request is None or not model.in_charge:
         return None
     assert isinstance(event, e.ExecutorSaid)
@@ -81,7 +84,7 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
 
 
 def take_signed(context: Context) -> Context:
-    """Hand a certificate to the executor that asked for it."""
+    """Send a signed certificate to its executor, with the time after which to renew it."""
     signed, model = event_of(context, e.CertificateSigned), context.model
     context = context.update(uncertified="")
     if not (model.in_charge and model.mesos.subscribed):
@@ -89,20 +92,21 @@ def take_signed(context: Context) -> Context:
     member = model.record.holder(signed.task_id)
     if member is None or member.tasks[-1].id != signed.task_id:
         return context
-    left = max(0.0, signed.until - model.unix_time(context.now))
-    order = NewCertificate(
+    valid_seconds = max(0.0, signed.until - model.unix_time(context.now))
+    command = NewCertificate(
         task_id=signed.task_id,
         epoch=model.record.epoch,
         certificate=signed.certificate,
         authorities=signed.authorities,
-        renew_after=max(RENEWED_EVERY, left * RENEWED_AFTER),
+        renew_after=max(RENEWED_EVERY, valid_seconds * RENEWED_AFTER),
     )
-    return context.emit(message(member, order))
+    return context.emit(message(member, command))
 
 
-def _request(event: e.ExecutorSaid) -> CertificateRequest | None:
+def _decode_request(event: e.ExecutorSaid) -> CertificateRequest | None:
+    """Return the certificate request in an executor's message, or None if it is something else."""
     if b"certificate_request" not in event.data:
-        return None  # quicker than decoding every report
+        return None  # This test is faster than decoding every message.
     try:
         request = decode(event.data)
     except BadMessage:

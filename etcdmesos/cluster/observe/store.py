@@ -1,4 +1,8 @@
-"""What the record store says."""
+"""These actions apply the record store's responses to loading, saving and archiving the record.
+
+A scheduler that becomes active claims the record by saving it with a higher epoch.  It exits when
+it finds that another scheduler has done the same.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +25,14 @@ from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
 FIRST_SAVE = 1
-"""The sequence number of the save that claims an epoch."""
+"""The save that claims an epoch has this sequence number."""
 
 
 def take_record(context: Context) -> Context:
-    """Hold the stored record, and raise its epoch: from here on it is ours.
+    """Put the loaded record into the model, apply the flags to it, and claim it with a new epoch.
 
-    A standby only keeps it to be shown.
+    A standby only keeps the record for its status.  The scheduler exits if its flags do not fit the
+    record, or if another scheduler has taken over.
     """
     loaded: Record | None = event_of(context, e.RecordLoaded).record
     settings, leadership, store = (
@@ -35,8 +40,9 @@ def take_record(context: Context) -> Context:
         context.model.leadership,
         context.model.store,
     )
-    ours = leadership.epoch
-    if store.stale or (ours and not leadership.held):
+    own_epoch = leadership.epoch  # This is 0 until this scheduler has claimed the record.
+    if store.stale or (own_epoch and not leadership.held):
+        # The read began before this scheduler became active, or its leadership is suspended.
         return context.update(store=evolve(store, stale=False))
     record = loaded or Record(
         cluster_name=settings.cluster_name,
@@ -44,28 +50,29 @@ def take_record(context: Context) -> Context:
         target_size=settings.cluster_size,
         auto_compaction=AUTO_COMPACTION,
     )
-    if mistake := _mistake(record, settings):
-        return context.emit(c.Exit(status=2, reason=mistake))
+    if error := _settings_error(record, settings):
+        return context.emit(c.Exit(status=2, reason=error))
     if not leadership.held:
-        again = StoreLink(load_at=context.now + settings.standby_look)
-        return context.update(record=record, store=again)
-    if loaded is None and ours and context.model.record.uninstalling:
+        standby_link = StoreLink(load_at=context.now + settings.standby_look)
+        return context.update(record=record, store=standby_link)
+    if loaded is None and own_epoch and context.model.record.uninstalling:
         return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
     if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
         reason = f"there is no record of cluster {settings.cluster_name}"
         return context.emit(c.Exit(status=2, reason=reason))
 
-    if ours and record.epoch > ours:
+    if own_epoch and record.epoch > own_epoch:
         return context.emit(
             c.Exit(status=1, reason="another scheduler has taken over this cluster")
         )
-    if not ours or record.epoch < ours or store.doubtful:
-        # Also when our first save never arrived: an epoch once claimed is not claimed again.
-        record = evolve(record, epoch=max(ours, record.epoch + 1), sequence=0)
-    if ours:
-        record = _with_what_was_seen(record, context.model.record)
+    if not own_epoch or record.epoch < own_epoch or store.doubtful:
+        # Claim an epoch above the stored one.  This is also needed if the first claim was not
+        # confirmed, because another scheduler may have claimed the same epoch since.
+        record = evolve(record, epoch=max(own_epoch, record.epoch + 1), sequence=0)
+    if own_epoch:
+        record = _merge_observed_facts(record, context.model.record)
     if record.pause is not None:
-        pause = _on_this_clock(record.pause, context.model.unix_time(context.now))
+        pause = _correct_for_clock_skew(record.pause, context.model.unix_time(context.now))
         record = evolve(record, pause=pause)
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
@@ -75,17 +82,24 @@ def take_record(context: Context) -> Context:
         record = evolve(record, auto_compaction=settings.auto_compaction)
     record = with_protections(with_usable_tls(record, settings), context.model)
 
-    # Of tasks that were never on record (their launch was not let out), nothing is remembered:
-    # their names may be used now, for the first time.
+    # Forget dead tasks that the stored record does not have.  If a save failed, their launch was
+    # never sent, and their IDs may now be used for real tasks.
     tasks = still_known(context.model.tasks, record)
     mesos = context.model.mesos
-    context = context.emit(*[c.Acknowledge(status=one) for one in mesos.unacknowledged.values()])
+    context = context.emit(
+        *[c.Acknowledge(status=status) for status in mesos.unacknowledged.values()]
+    )
     context = context.update(
         mesos=evolve(mesos, unacknowledged={}),
         record=record,
         tasks={**ended_on_record(record), **tasks},
-        # Whom a write that did not arrive made one of the past is not: the plans ask again.
-        kills={i: kill for i, kill in context.model.kills.items() if record.owner(i) is None},
+        # Stop killing tasks that still belong to a member: the save that removed the member may
+        # have failed.  The planners repeat any kill that is still needed.
+        kills={
+            task_id: kill
+            for task_id, kill in context.model.kills.items()
+            if record.owner(task_id) is None
+        },
         leadership=evolve(leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
@@ -95,22 +109,25 @@ def take_record(context: Context) -> Context:
             saves_failed=store.saves_failed,
         ),
         attempt_since=context.now,
-        attempt_taken_over=context.model.attempt_taken_over or not ours,
+        attempt_taken_over=context.model.attempt_taken_over or not own_epoch,
         joining_since={},
     )
     return note_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
-def _on_this_clock(pause: Pause, now: float) -> Pause:
-    """`pause` by the clock of the scheduler that takes over at `now`.  If it began in the future,
-    the former scheduler's clock was ahead; the pause must not last longer because of that."""
-    ahead = max(0.0, pause.since - now)
-    until = pause.until - ahead if pause.until else 0.0
-    return evolve(pause, since=pause.since - ahead, until=until)
+def _correct_for_clock_skew(pause: Pause, unix_now: float) -> Pause:
+    """Return `pause`, shifted so that it does not begin after `unix_now`.
+
+    If it begins in the future, the previous scheduler's clock was ahead.  The pause must not last
+    longer because of that.
+    """
+    skew = max(0.0, pause.since - unix_now)
+    until = pause.until - skew if pause.until else 0.0
+    return evolve(pause, since=pause.since - skew, until=until)
 
 
-def _mistake(record: Record, settings: Settings) -> str:
-    """Which setting does not fit the stored record, as an error; "" if all do."""
+def _settings_error(record: Record, settings: Settings) -> str:
+    """Return an error message if this scheduler's flags do not fit the stored record, or ""."""
     if record.cluster_name != settings.cluster_name:
         return (
             f"-cluster-name={settings.cluster_name}, but the record of framework "
@@ -125,8 +142,8 @@ def _mistake(record: Record, settings: Settings) -> str:
 
 def mistake_about_tls(record: Record, settings: Settings) -> str:
     """Return an error if the members need certificates that this scheduler lacks, or ""."""
-    secure = any(member.scheme == "https" for member in record.members)
-    if settings.tls is None and secure:
+    uses_tls = any(member.scheme == "https" for member in record.members)
+    if settings.tls is None and uses_tls:
         return (
             "-ca-cert-file and -ca-key-file are missing: the existing members use TLS, and refuse "
             "connections without a certificate"
@@ -135,17 +152,23 @@ def mistake_about_tls(record: Record, settings: Settings) -> str:
 
 
 def uninstalled(model: Model) -> str:
-    """That a cluster is uninstalled, and which volumes could not be destroyed."""
+    """Return the final message of an uninstall, with any volumes that could not be destroyed."""
     return with_abandoned(f"cluster {model.settings.cluster_name} is uninstalled", model.record)
 
 
 def note_exposure(context: Context) -> Context:
-    """Nothing is done about it: whoever runs ZooKeeper has to."""
+    """Keep, for the status, why other ZooKeeper clients can change the record ("" if they cannot).
+
+    Only ZooKeeper's administrator can fix that.
+    """
     return context.update(exposure=event_of(context, e.RecordExposed).reason)
 
 
 def take_put_aside(context: Context) -> Context:
-    """What could not be used is out of the way: end if that was all, or begin anew."""
+    """Exit once the record is archived if the cluster is to be forgotten.  Otherwise load again.
+
+    In the second case, -rebuild-record has archived an unreadable record, and builds a new one.
+    """
     name, settings = event_of(context, e.RecordPutAside).name, context.model.settings
     if settings.run_mode is RunMode.FORGET or context.model.operator_task.forgetting:
         reason = (
@@ -153,61 +176,65 @@ def take_put_aside(context: Context) -> Context:
             "scheduler to start will bootstrap a new cluster"
         )
         return context.emit(c.Exit(status=0, reason=reason))
-    said = f"the unreadable record was archived as {name}"
-    view = evolve(context.model.operator_task, failure=said)
+    message = f"the unreadable record was archived as {name}"
+    view = evolve(context.model.operator_task, failure=message)
     return context.update(operator_task=view, store=StoreLink())
 
 
-def _with_what_was_seen(stored: Record, ours: Record) -> Record:
-    """`stored` with the facts in `ours`, the record as this scheduler knew it before.
+def _merge_observed_facts(stored: Record, in_memory: Record) -> Record:
+    """Return the reloaded record `stored`, plus the observations that only `in_memory` has.
 
-    Facts seen while no record was in hand are told only once; intents that were not saved are
-    none.
+    Observations that could not be saved must be kept, because Mesos and executors report them only
+    once.  Decisions that were not saved are dropped.
     """
-    stored = evolve(stored, framework_id=ours.framework_id or stored.framework_id)
-    if ours.generation != stored.generation:
-        return stored  # facts of another cluster: its revisions may be higher than ours
+    stored = evolve(stored, framework_id=in_memory.framework_id or stored.framework_id)
+    if in_memory.generation != stored.generation:
+        # The observations are of another generation of the cluster, whose revisions may be higher.
+        return stored
     return evolve(
         stored,
-        served=stored.served or ours.served,
-        cluster_id=stored.cluster_id or ours.cluster_id,
-        highest_revision=max(stored.highest_revision, ours.highest_revision),
-        members=tuple(_as_seen(m, ours.member(m.name)) for m in stored.members),
+        served=stored.served or in_memory.served,
+        cluster_id=stored.cluster_id or in_memory.cluster_id,
+        highest_revision=max(stored.highest_revision, in_memory.highest_revision),
+        members=tuple(_merge_member_facts(m, in_memory.member(m.name)) for m in stored.members),
     )
 
 
-_SEEN = (MemberStep.LAUNCHING, MemberStep.JOINING, MemberStep.VOTER)
-"""Steps that tell what was seen of a member, in the order in which it happens."""
+_OBSERVED_STEPS = (MemberStep.LAUNCHING, MemberStep.JOINING, MemberStep.VOTER)
+"""A member passes through these steps in this order, by observation and not by decision."""
 
 
-def _ends_with(stored: Member, ours: Member) -> bool:
-    """Whether both have the same last tasks.  Those before that are forgotten once it has the
-    data."""
-    last = [task.id for task in ours.tasks]
-    return last == [task.id for task in stored.tasks[-len(last) :]]
+def _same_latest_tasks(stored: Member, in_memory: Member) -> bool:
+    """Return whether the tasks of `in_memory` are the last tasks of `stored`.
+
+    `in_memory` may have fewer, because earlier tasks are dropped once the newest one has the data.
+    """
+    task_ids = [task.id for task in in_memory.tasks]
+    return task_ids == [task.id for task in stored.tasks[-len(task_ids) :]]
 
 
-def _as_seen(stored: Member, ours: Member | None) -> Member:
-    if ours is None or not ours.tasks or not _ends_with(stored, ours):
+def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
+    """Return the reloaded member `stored`, plus the observations that only `in_memory` has."""
+    if in_memory is None or not in_memory.tasks or not _same_latest_tasks(stored, in_memory):
         return stored
-    if ours.generation != stored.generation:
-        return stored  # what was seen of it was another cluster's
-    # That its agent is drained an executor says once.
-    leaving = BY_DRAIN if ours.leaving == BY_DRAIN else stored.leaving
-    stored = evolve(stored, tasks=ours.tasks, leaving=leaving)
-    if stored.step not in _SEEN or ours.step not in _SEEN:
+    if in_memory.generation != stored.generation:
+        return stored  # The observations are of another generation of the cluster.
+    # A drain is an observation: the executor reports it only once.
+    leaving = BY_DRAIN if in_memory.leaving == BY_DRAIN else stored.leaving
+    stored = evolve(stored, tasks=in_memory.tasks, leaving=leaving)
+    if stored.step not in _OBSERVED_STEPS or in_memory.step not in _OBSERVED_STEPS:
         return stored
-    if _SEEN.index(ours.step) < _SEEN.index(stored.step):
+    if _OBSERVED_STEPS.index(in_memory.step) < _OBSERVED_STEPS.index(stored.step):
         return stored
-    # The two are intents.
-    return evolve(ours, leaving=stored.leaving, renewal=stored.renewal)
+    # These two fields are decisions, so only their stored values count.
+    return evolve(in_memory, leaving=stored.leaving, renewal=stored.renewal)
 
 
 def note_record_unavailable(context: Context) -> Context:
-    """The record could not be read: try again later; a damaged one is for the operator.
+    """Retry a failed read of the record later.  A damaged record needs the operator.
 
-    Who cannot read it because it is of a newer version, or for want of a user, ends: a standby that
-    can may lead.
+    The active scheduler exits if it is denied access, or if a newer version wrote the record.  A
+    standby that can read the record may then take over.
     """
     event, store = event_of(context, e.RecordUnavailable), context.model.store
     if store.stale:
@@ -228,27 +255,27 @@ def note_record_unavailable(context: Context) -> Context:
 
 
 def note_save_failed(context: Context) -> Context:
-    """What is stored is not known: read it again before anything else; or it is not ours any
-    more."""
+    """Reload the record after a failed save, because it is unknown which version is stored.
+
+    Exit instead if another scheduler has written the record, or if this one may not write it.
+    """
     event = event_of(context, e.SaveFailed)
     if event.conflict:
         return context.emit(
             c.Exit(status=1, reason="another scheduler has written this cluster's record")
         )
-    if event.forbidden:  # a standby that may write it can't lead before we have ended
+    if event.forbidden:
+        # A standby with write access can take over only after this scheduler has exited.
         return context.emit(c.Exit(status=1, reason=event.reason))
     store, settings = context.model.store, context.model.settings
-    in_a_row = context.now < store.load_at + settings.save_again_most
-    failed = store.saves_failed + 1 if in_a_row else 1
-    wait = doubling(settings.save_again_first, settings.save_again_most, failed)
+    soon_after_reload = context.now < store.load_at + settings.save_again_most
+    failures = store.saves_failed + 1 if soon_after_reload else 1
+    wait = doubling(settings.save_again_first, settings.save_again_most, failures)
     return context.update(
         store=StoreLink(
             reason=event.reason,
             load_at=context.now + wait,
             doubtful=context.model.record.sequence == FIRST_SAVE,
-            saves_failed=failed,
+            saves_failed=failures,
         )
     )
-
-
-# What the election says: whether this scheduler is the one that may act.
