@@ -21,6 +21,9 @@ def plan_putting_aside(context: Context) -> Context:
     # `store.unreadable` is set only with -rebuild-record or -forget-cluster.
     if not (model.store.unreadable or (framework_gone and requested)):
         return context
-    # Mark the backups first, or they would block the next cluster of this name.
-    context, must_wait = end_own_timeline(context) if framework_gone else (context, False)
-    return context if must_wait else context.ask(PutRecordAside())
+    if framework_gone:
+        # Mark the backups first, or they would block the next cluster of this name.
+        context, must_wait = end_own_timeline(context)
+        if must_wait:
+            return context
+    return context.ask(PutRecordAside())

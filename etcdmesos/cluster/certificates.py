@@ -25,7 +25,8 @@ from etcdmesos.statemachine.step import Event
 
 def take_certificate_request(context: Context) -> Context:
     """Have a certificate signed for a member, if its executor's message is a valid request."""
-    model, event = context.model, event_of(context, e.ExecutorSaid)
+    model = context.model
+    event = event_of(context, e.ExecutorSaid)
     request = _decode_request(event)
     tls = model.settings.tls
     if (
@@ -85,7 +86,8 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
 
 def take_signed(context: Context) -> Context:
     """Send a signed certificate to its executor, with the time after which to renew it."""
-    signed, model = event_of(context, e.CertificateSigned), context.model
+    signed = event_of(context, e.CertificateSigned)
+    model = context.model
     context = context.update(uncertified="")
     if not (model.in_charge and model.mesos.subscribed):
         return context

@@ -31,7 +31,9 @@ def keep_links(context: Context) -> Context:
 
     A standby only reloads the record periodically, to show it in its status.
     """
-    store, mesos, leadership = context.model.store, context.model.mesos, context.model.leadership
+    store = context.model.store
+    mesos = context.model.mesos
+    leadership = context.model.leadership
     if not leadership.held and leadership.epoch:
         return context  # Leadership is suspended: wait until it is confirmed or lost.
     removal = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
@@ -44,8 +46,10 @@ def keep_links(context: Context) -> Context:
     if mesos.removed or context.model.framework_is_over:
         return context
     if mesos.subscribed:
-        context = _reconcile_unreported_tasks(read_state(context))
-        return _reconcile_all_tasks(_reconcile_unreachable_tasks(context))
+        context = read_state(context)
+        context = _reconcile_unreported_tasks(context)
+        context = _reconcile_unreachable_tasks(context)
+        return _reconcile_all_tasks(context)
     if context.model.under_way(Subscribe):
         return context
     if context.now < mesos.subscribe_at:
@@ -72,7 +76,8 @@ def read_state(context: Context, *, needed: bool = False) -> Context:
     deny access to it.  If it is wanted only to learn the launch config of running members, the
     backoff grows longer.  A caller that waits for the state for its own reason sets `needed`.
     """
-    mesos, settings = context.model.mesos, context.model.settings
+    mesos = context.model.mesos
+    settings = context.model.settings
     members_without_config = awaiting_launch_config(context.model)
     urgent = (
         needed
@@ -130,7 +135,8 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
 
     If such a task has exited, the master reports that only when it is asked.
     """
-    mesos, model = context.model.mesos, context.model
+    mesos = context.model.mesos
+    model = context.model
     if mesos.unaccounted or not model.out_of_reach:
         return context
     tasks = _task_and_agent_ids(model, model.out_of_reach)

@@ -106,7 +106,8 @@ def to_end(context: Context) -> bool:
 
 def to_pause(context: Context) -> bool:
     """Return whether a pause is requested, and no more urgent operation is in progress."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     return model.pause(now) is not None and operation_blocker(model, Operation.PAUSE, now) is None
 
 
@@ -135,7 +136,8 @@ def all_gone(context: Context) -> bool:
 
     That means that all have exited, and none can restart with its data now or is expected to soon.
     """
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     # A lost cluster stays lost while a task only looks for a member's missing data.
     lost_members = model.record.members if model.phase == "lost" else ()
     looking = [m.name for m in lost_members if is_looking(model, m) and len(m.tasks) == 1]
@@ -263,7 +265,8 @@ class Controller(controller.Controller[Context, Model, Record]):
 
     def _finish(self, before: Model, context: Context) -> Step[Model, Record]:
         """Build the step's result.  A record that must be saved gets the next sequence number."""
-        save, context = None, note_availability(keep_quota(follow(context)))
+        save = None
+        context = note_availability(keep_quota(follow(context)))
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
             # Save and send nothing else: the next scheduler decides again.

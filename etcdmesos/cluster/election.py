@@ -176,7 +176,8 @@ class Election:
         if own_znode is None:
             yield Stand()
             return True
-        self._confirmed_at, self.unanswered = started_at, ""
+        self._confirmed_at = started_at
+        self.unanswered = ""
         if queue[0] == own_znode:
             self._gain_leadership(session)
             return False
@@ -205,7 +206,9 @@ class Election:
         """Post LeadershipGained, unless this scheduler already leads and is not suspended."""
         if self._leading_session is not None and not self._suspended:
             return
-        self._leading_session, self._suspended, self._other_leader = session, False, None
+        self._leading_session = session
+        self._suspended = False
+        self._other_leader = None
         self._post(LeadershipGained())
 
     def _identify_leader(self, first_znode: str) -> Look[bool]:
@@ -238,5 +241,7 @@ class Election:
             self._lose_leadership(f"no answer from ZooKeeper for {self._timeout():g} s")
 
     def _lose_leadership(self, reason: str) -> None:
-        self._leading_session, self._suspended, self._other_leader = None, False, None
+        self._leading_session = None
+        self._suspended = False
+        self._other_leader = None
         self._post(LeadershipLost(reason=reason))

@@ -26,7 +26,8 @@ def note_missed(context: Context, member: Member) -> Context:
 
     The longer the data has been missing, the longer the pause before that look.
     """
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     missing_since = look_of(model, member).since if member.data_gone else now
     still_member = model.record.member(member.name) is not None
     max_pause = model.settings.retry_most if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS

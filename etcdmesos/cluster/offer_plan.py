@@ -30,9 +30,10 @@ from etcdmesos.mesos.resources import claim_of
 
 SHORT_REFUSAL_SECONDS = 1.0
 """If a declined offer will soon be needed, Mesos is asked to withhold it only for this long."""
-FIRST_DIAGNOSIS_SECONDS, DIAGNOSIS_INTERVAL_SECONDS = 30.0, 300.0
-"""While a new member cannot be placed, the master's state is read after the first delay, and then
-at this interval.  It is long because the state can have hundreds of megabytes."""
+FIRST_DIAGNOSIS_SECONDS = 30.0
+"""The master's state is read once a new member has lacked a suitable offer for this long."""
+DIAGNOSIS_INTERVAL_SECONDS = 300.0
+"""It is then read again at this interval, which is long because the state can be hundreds of MB."""
 
 
 def plan_offers(context: Context) -> Context:
@@ -43,10 +44,13 @@ def plan_offers(context: Context) -> Context:
     restart_hosts = frozenset(member.host for member in due(context.model, context.now))
     needs_offers = placing or bool(restart_hosts) or offers_wanted(context.model, context.now)
     needs_offers = needs_offers or leftovers.offers_wanted(context.model, context.now)
-    if placing == (context.model.offer_search.room_wanted_since is None):
+    was_placing = context.model.offer_search.room_wanted_since is not None
+    if placing != was_placing:
         context = context.update_offer_search(room_wanted_since=context.now if placing else None)
-    context = _revive_for_restarts(_decline_offers(context, placing, restart_hosts), restart_hosts)
-    return _diagnose_missing_offers(_suppress_or_revive(context, needs_offers))
+    context = _decline_offers(context, placing, restart_hosts)
+    context = _revive_for_restarts(context, restart_hosts)
+    context = _suppress_or_revive(context, needs_offers)
+    return _diagnose_missing_offers(context)
 
 
 def _diagnose_missing_offers(context: Context) -> Context:
@@ -54,7 +58,8 @@ def _diagnose_missing_offers(context: Context) -> Context:
 
     The status uses it to explain which agents the master does not offer at all.
     """
-    mesos, now = context.model.mesos, context.now
+    mesos = context.model.mesos
+    now = context.now
     if not place_wanted(context.model, now):
         read_at = None
     elif mesos.ask_why_at is None:
@@ -62,10 +67,8 @@ def _diagnose_missing_offers(context: Context) -> Context:
     elif now < mesos.ask_why_at:
         read_at = mesos.ask_why_at
     else:
-        read_at, context = (
-            now + DIAGNOSIS_INTERVAL_SECONDS,
-            context.ask(ReadMasterState(subscription=mesos.number)),
-        )
+        read_at = now + DIAGNOSIS_INTERVAL_SECONDS
+        context = context.ask(ReadMasterState(subscription=mesos.number))
     if read_at != mesos.ask_why_at:
         context = context.update(mesos=evolve(mesos, ask_why_at=read_at))
     return context if read_at is None else context.wake_by(read_at)
@@ -86,7 +89,8 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
 
 def _hold_deadline(model: Model, offer_id: str) -> float:
     """Return the time at which a held offer is declined if it is still unused."""
-    settings, received_at = model.settings, model.offers[offer_id].since
+    settings = model.settings
+    received_at = model.offers[offer_id].since
     if offer_id in model.reserved_offers():
         return received_at + settings.place_limit
     return received_at + (
@@ -106,7 +110,8 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     search = context.model.offer_search
     if (ruled_out, crowded) != (search.ruled_out, search.crowded):
         context = context.update_offer_search(ruled_out=ruled_out, crowded=crowded)
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = context.model.settings
     if not model.offers and not model.unreturned:
         return context
     due_retries = [offer_id for offer_id, at in model.unreturned.items() if at <= context.now]
@@ -196,12 +201,11 @@ def _ruled_out_agents(
     context: Context, staying: Sequence[Member], crowded: Collection[str]
 ) -> Mapping[str, str]:
     """Return, by agent ID, a phrase that says why its latest offer does not suit a new member."""
-    model, settings = context.model, context.model.settings
+    model = context.model
+    settings = context.model.settings
     offers = [held.offer for held in model.offers.values()]
-    more_to_come, unix_now = (
-        model.record.target_size - len(staying) > 1,
-        model.unix_time(context.now),
-    )
+    more_to_come = model.record.target_size - len(staying) > 1
+    unix_now = model.unix_time(context.now)
     shortages = placement.lacking(offers, settings)
     ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:

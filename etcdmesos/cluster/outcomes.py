@@ -251,7 +251,8 @@ def _rejected_as_too_early(context: Context) -> bool:
 
 def _handle_membership_change_result(context: Context, _command: c.Command) -> Context:
     """Have etcd's member list read again after a change, with a backoff if the change failed."""
-    view, settings = context.model.membership, context.model.settings
+    view = context.model.membership
+    settings = context.model.settings
     if _rejected_as_too_early(context):
         # This is normal after a member has started, so for a while it does not count as a failure.
         rejected_since = context.now if view.unsettled_since is None else view.unsettled_since

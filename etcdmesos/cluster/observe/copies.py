@@ -24,7 +24,8 @@ T = TypeVar("T")
 def plan_descriptions(context: Context) -> Context:
     """Send DescribeCopy to the executors whose data is not known well enough, and repeat it."""
     for status in _tasks_to_describe(context.model, context.now):
-        model, task_id = context.model, status.task_id
+        model = context.model
+        task_id = status.task_id
         attempts = model.questioned.get(task_id, Questioned())
         if context.now >= attempts.again_at:
             attempts = Questioned(
@@ -80,7 +81,8 @@ def _is_unexpected_seed(model: Model, member: Member) -> bool:
 
 def take_description(context: Context, report: CopyReport, executor_id: str) -> Context:
     """Keep an executor's description of its copy, and save which sandbox has the member's data."""
-    model, status = context.model, context.model.tasks.get(report.task_id)
+    model = context.model
+    status = context.model.tasks.get(report.task_id)
     if status is None or status.over or (status.executor_id or status.task_id) != executor_id:
         return context
     context = context.update(
@@ -101,7 +103,8 @@ def with_down(context: Context, task_id: str, reported_cause: str) -> Context:
 
     `reported_cause` is a value of `Down`.  Any other text, such as "", means that etcd may be up.
     """
-    model, cause = context.model, next((known for known in Down if known == reported_cause), None)
+    model = context.model
+    cause = next((known for known in Down if known == reported_cause), None)
     if model.down.get(task_id, (None,))[0] is cause:
         return context
     other_tasks = without(_only_known_tasks(model, model.down), task_id)
@@ -111,9 +114,10 @@ def with_down(context: Context, task_id: str, reported_cause: str) -> Context:
     progress = evolve(model.progress, probe_at=context.now)
     context = context.update(down={**other_tasks, task_id: (cause, context.now)}, progress=progress)
     member = model.record.owner(task_id)
-    if member is None or not (
-        cause is Down.DATA_GONE or (cause is Down.REMOVED and not member.corrupt)
-    ):
+    if member is None:
+        return context
+    data_gone = cause is Down.DATA_GONE or (cause is Down.REMOVED and not member.corrupt)
+    if not data_gone:
         return context
     return note_missed(context, member).update_member(evolve(member, data_gone=True))
 

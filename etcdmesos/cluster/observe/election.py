@@ -17,7 +17,8 @@ def take_leadership(context: Context) -> Context:
     began.
     """
     event_of(context, e.LeadershipGained)
-    leadership, store = context.model.leadership, context.model.store
+    leadership = context.model.leadership
+    store = context.model.store
     if leadership.held:
         return context
     return context.update(
@@ -31,7 +32,8 @@ def take_leadership(context: Context) -> Context:
 def suspend_leadership(context: Context) -> Context:
     """Stop making changes until leadership is confirmed, but stay subscribed to Mesos."""
     reason = event_of(context, e.LeadershipSuspended).reason
-    leadership, store = context.model.leadership, context.model.store
+    leadership = context.model.leadership
+    store = context.model.store
     return context.update(
         leadership=evolve(leadership, held=False, reason=reason),
         store=evolve(store, loaded=False),

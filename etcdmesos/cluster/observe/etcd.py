@@ -159,8 +159,10 @@ def _update_external_members(context: Context, listing: MemberList) -> Context:
 def take_listing(context: Context) -> Context:
     """Keep etcd's member list, which a quorum has confirmed, and schedule the next read."""
     listing = event_of(context, e.MembersListed).members
-    context = _update_external_members(_save_foreign_voters(context, listing), listing)
-    view, settings = context.model.membership, context.model.settings
+    context = _save_foreign_voters(context, listing)
+    context = _update_external_members(context, listing)
+    view = context.model.membership
+    settings = context.model.settings
     joining = learner(context.model.record)
     # Only this list shows when an external learner has started, so read it more often until then.
     awaits_external = joining is not None and joining.outside is not None and not joining.client_url

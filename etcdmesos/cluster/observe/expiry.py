@@ -19,7 +19,8 @@ MAX_POLL_SECONDS = 600.0
 
 def ask_for_expiry(context: Context) -> Context:
     """Poll each executor for its certificates' expiry, more often while they need attention."""
-    model, now = context.model, context.now
+    model = context.model
+    now = context.now
     if model.settings.tls is None:
         return context
     for member in reachable_members(model):
@@ -30,7 +31,8 @@ def ask_for_expiry(context: Context) -> Context:
             context = context.wake_by(due_at)
             continue
         renew = view.report is not None and _renewal_may_help(model, view.report, now)
-        task_id, epoch = member.tasks[-1].id, model.record.epoch
+        task_id = member.tasks[-1].id
+        epoch = model.record.epoch
         command = DescribeCertificates(task_id=task_id, epoch=epoch, renew=renew)
         view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
         context = _set_certificate_view(context, member, view).emit(message(member, command))
@@ -40,7 +42,8 @@ def ask_for_expiry(context: Context) -> Context:
 
 def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
     """Return the seconds between two requests for the expiry of a member's certificates."""
-    report, shortest = view.report, model.settings.order_again
+    report = view.report
+    shortest = model.settings.order_again
     if report is None:
         return doubling(shortest, MAX_POLL_SECONDS, view.times_asked)
     expired = report.expiry.usable_until < model.unix_time(now)
@@ -49,7 +52,9 @@ def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
 
 def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bool:
     """Return whether the member needs a new certificate, and may accept one from this scheduler."""
-    tls, expiry, unix_now = model.settings.tls, report.expiry, model.unix_time(now)
+    tls = model.settings.tls
+    expiry = report.expiry
+    unix_now = model.unix_time(now)
     if tls is None or tls.until <= unix_now or report.rejected_epoch == model.record.epoch:
         return False
     overdue = expiry.own_until < min(tls.until, unix_now + tls.lifetime / 2)

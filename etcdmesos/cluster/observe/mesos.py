@@ -99,11 +99,13 @@ def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) ->
     `not_ready` means that the master is still starting.  For a limited time, such attempts are
     repeated quickly and do not count as failures.
     """
-    mesos, settings = context.model.mesos, context.model.settings
+    mesos = context.model.mesos
+    settings = context.model.settings
     since = mesos.not_ready_since
     not_ready_since = (context.now if since is None else since) if not_ready else None
     if not_ready_since is not None and context.now < not_ready_since + settings.not_ready_limit:
-        failures, wait = mesos.failures, settings.not_ready_again
+        failures = mesos.failures
+        wait = settings.not_ready_again
     else:
         failures = 1 if mesos.subscribed else mesos.failures + 1
         wait = doubling(settings.subscribe_first, settings.subscribe_most, failures)
@@ -128,7 +130,8 @@ def give_up_framework(context: Context) -> Context:
     the operator can see the status and decide.  If the record has no cluster yet, the scheduler
     registers a new framework instead.
     """
-    message, record = event_of(context, e.FrameworkRefused).message, context.model.record
+    message = event_of(context, e.FrameworkRefused).message
+    record = context.model.record
     removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
         if not is_new(record) or reads_copies(record) or record.uninstalling:
@@ -156,7 +159,8 @@ def take_master_state(context: Context) -> Context:
     Tasks and volumes that the record has not created yet are noted as `unexpected`, because they
     show that the record is outdated.  A response to an earlier subscription's request is dropped.
     """
-    event, mesos = event_of(context, e.MasterStateRead), context.model.mesos
+    event = event_of(context, e.MasterStateRead)
+    mesos = context.model.mesos
     unregistered = not context.model.record.framework_id
     state_needed = mesos.subscribed or context.model.store.rebuilding or unregistered
     if event.subscription != mesos.number or not state_needed:
@@ -180,7 +184,8 @@ def take_master_state(context: Context) -> Context:
 
 def take_offers(context: Context) -> Context:
     """Hold new offers for the planners, and note the volumes and restarted agents they reveal."""
-    model, offers = context.model, event_of(context, e.OffersReceived).offers
+    model = context.model
+    offers = event_of(context, e.OffersReceived).offers
     if model.store.loaded:
         context = note_volumes(context, offers)
     context = note_agent_changed(
@@ -211,7 +216,8 @@ def drop_offers_of_agent(context: Context) -> Context:
     Mesos sends an update for each task that was running there.  But it reports nothing about
     volumes, or about a task whose final update was still in transit, unless it is asked.
     """
-    agent_id, model = event_of(context, e.AgentLost).agent_id, context.model
+    agent_id = event_of(context, e.AgentLost).agent_id
+    model = context.model
     other_offers = {
         offer_id: held for offer_id, held in model.offers.items() if held.offer.agent_id != agent_id
     }

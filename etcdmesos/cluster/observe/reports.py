@@ -51,9 +51,9 @@ def take_message(context: Context) -> Context:
     reports = _only_member_tasks(context, context.model.reports)
     lost_at = without(context.model.lost_at, member.name)
     context = context.update(reports={**reports, report.task_id: report}, lost_at=lost_at)
-    return _probe_if_seeded(
-        _raise_epoch_above(_learn_cluster_id(context, report), report.epoch), member, report
-    )
+    context = _learn_cluster_id(context, report)
+    context = _raise_epoch_above(context, report.epoch)
+    return _probe_if_seeded(context, member, report)
 
 
 def _only_member_tasks(context: Context, by_task: Mapping[str, T]) -> dict[str, T]:

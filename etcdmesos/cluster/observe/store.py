@@ -35,11 +35,9 @@ def take_record(context: Context) -> Context:
     record, or if another scheduler has taken over.
     """
     loaded: Record | None = event_of(context, e.RecordLoaded).record
-    settings, leadership, store = (
-        context.model.settings,
-        context.model.leadership,
-        context.model.store,
-    )
+    settings = context.model.settings
+    leadership = context.model.leadership
+    store = context.model.store
     own_epoch = leadership.epoch  # This is 0 until this scheduler has claimed the record.
     if store.stale or (own_epoch and not leadership.held):
         # The read began before this scheduler became active, or its leadership is suspended.
@@ -169,7 +167,8 @@ def take_put_aside(context: Context) -> Context:
 
     In the second case, -rebuild-record has archived an unreadable record, and builds a new one.
     """
-    name, settings = event_of(context, e.RecordPutAside).name, context.model.settings
+    name = event_of(context, e.RecordPutAside).name
+    settings = context.model.settings
     if settings.run_mode is RunMode.FORGET or context.model.operator_task.forgetting:
         reason = (
             f"the record of cluster {settings.cluster_name} was archived as {name}; the next "
@@ -236,7 +235,8 @@ def note_record_unavailable(context: Context) -> Context:
     The active scheduler exits if it is denied access, or if a newer version wrote the record.  A
     standby that can read the record may then take over.
     """
-    event, store = event_of(context, e.RecordUnavailable), context.model.store
+    event = event_of(context, e.RecordUnavailable)
+    store = context.model.store
     if store.stale:
         return context.update(store=evolve(store, stale=False))
     reason = event.reason
@@ -267,7 +267,8 @@ def note_save_failed(context: Context) -> Context:
     if event.forbidden:
         # A standby with write access can take over only after this scheduler has exited.
         return context.emit(c.Exit(status=1, reason=event.reason))
-    store, settings = context.model.store, context.model.settings
+    store = context.model.store
+    settings = context.model.settings
     soon_after_reload = context.now < store.load_at + settings.save_again_most
     failures = store.saves_failed + 1 if soon_after_reload else 1
     wait = doubling(settings.save_again_first, settings.save_again_most, failures)

@@ -67,9 +67,9 @@ def take_task_update(context: Context) -> Context:
         still_unhealthy = previous.complaint and status.healthy is False
         latest = previous if still_unhealthy else evolve(status, data=previous.data)
     context = context.update(tasks={**known_tasks, status.task_id: latest}, mesos=updated_link)
-    context = _track_etcd_down(
-        _track_reachability(_match_unrecorded_task(context, status), status), status
-    )
+    context = _match_unrecorded_task(context, status)
+    context = _track_reachability(context, status)
+    context = _track_etcd_down(context, status)
     member = context.model.record.owner(status.task_id)
     if member is None:
         return _handle_stray_update(context, status)
@@ -176,7 +176,8 @@ def _track_reachability(context: Context, status: TaskStatus) -> Context:
 
     When a task becomes unreachable, the backoff for asking Mesos about such tasks starts over.
     """
-    unreachable, mesos = context.model.out_of_reach, context.model.mesos
+    unreachable = context.model.out_of_reach
+    mesos = context.model.mesos
     abandoned = context.model.abandoned
     if not status.out_of_reach:
         unreachable = without(unreachable, status.task_id)
@@ -220,7 +221,8 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
         return take_silence(_probe_now(context, member), member)
     if status.state in ALIVE:
         record = context.model.record.without_end(status.task_id)
-        context, member = context.update(record=record), record.owner(status.task_id) or member
+        context = context.update(record=record)
+        member = record.owner(status.task_id) or member
     if status.state is TaskState.RUNNING:
         context = _probe_now(_mark_cluster_served(context, member), member)
     if status.state not in (TaskState.STARTING, TaskState.RUNNING):
@@ -270,7 +272,8 @@ def _forget_earlier_tasks(
         return context, member
     earlier_ids = [task.id for task in member.tasks[:-1]]
     member = evolve(member, tasks=(newest_task,))
-    model, mesos = context.model, context.model.mesos
+    model = context.model
+    mesos = context.model.mesos
     return context.update_member(member).update(
         tasks=without(model.tasks, *earlier_ids),
         out_of_reach=without(model.out_of_reach, *earlier_ids),
@@ -288,9 +291,8 @@ def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatu
     details = said_with(status.data)
     # A machine with another name may merely have the address of the machine with the data, so it
     # cannot prove that the data is gone.
-    same_machine = _launch_hostname(member, status) == member.hostname and not found_by_name_only(
-        member
-    )
+    same_hostname = _launch_hostname(member, status) == member.hostname
+    same_machine = same_hostname and not found_by_name_only(member)
     data_gone = found_no_data(status) and same_machine
     sandbox = with_work_dir(member.sandbox, details.get("sandbox", ""))
     if data_gone:
@@ -367,10 +369,12 @@ def explain_end(context: Context, name: str, status: TaskStatus, explanation: st
 
     That is in the task's status, and in the last failure of a bootstrap or of adding a member.
     """
-    model, explained = context.model, evolve(status, last_words=explanation)
+    model = context.model
+    explained = evolve(status, last_words=explanation)
     if model.tasks.get(status.task_id) == status:
         context = context.update(tasks={**model.tasks, status.task_id: explained})
-    old_reason, new_reason = of_an_end(name, status), of_an_end(name, explained)
+    old_reason = of_an_end(name, status)
+    new_reason = of_an_end(name, explained)
 
     def with_explanation(failure: tuple[Reason, ...]) -> tuple[Reason, ...]:
         return tuple(new_reason if reason == old_reason else reason for reason in failure)
