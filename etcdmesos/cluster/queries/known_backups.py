@@ -56,14 +56,14 @@ def _owned(catalogue: Catalogue, owner: str, origins: tuple[str, ...]) -> tuple[
 
 
 def ancestor(record: Record) -> str:
-    """The backup of another framework that this cluster was restored from; "" for none."""
+    """Return the backup of another framework that this cluster was restored from, or ""."""
     own = origin_of(record.framework_id)
     names = map(restored_backup, reversed(record.restores))
     return next((name for name in names if name and origin_in(name) != own), "")
 
 
 def restored_backup(recovery: Reseeded | Restored) -> str:
-    """The name of the backup that it restored, without folder and suffix; "" for other data."""
+    """Return the name of the backup that `recovery` used, without folder and suffix, or ""."""
     source = recovery.source if isinstance(recovery, Restored) else recovery.backup
     name = source.rpartition("/")[2].removesuffix(SNAPSHOT)
     return name if is_name(name) else ""

@@ -122,8 +122,10 @@ def weakened(model: Model) -> Reason | None:
 
 
 def unread_backups(model: Model) -> Reason | None:
-    """Return a blocker if the cluster has backups or a change log that this scheduler's flags do
-    not let it read.  They may be the newest copy."""
+    """Return a blocker if this scheduler lacks the flags to read the backups or the change log.
+
+    They may be the newest copy of the data.
+    """
     own, cluster = Protections.of(model.settings), model.record.protections
     lacks_log = cluster.change_log_interval and not own.change_log_interval
     if lacks_log or any(_missing_target(own, cluster)):
