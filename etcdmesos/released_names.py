@@ -298,6 +298,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cluster.state.views": "etcdmesos.cluster.state.backups",
     "etcdmesos.cluster.status.dry_runs": "etcdmesos.cluster.requests.restore",
     "etcdmesos.cluster.status.moving": "etcdmesos.cluster.status.migration",
+    "etcdmesos.cluster.status.orders": "etcdmesos.cluster.requests.history",
     "etcdmesos.cluster.status.recovery": "etcdmesos.cluster.status.restore",
     "etcdmesos.cluster.succession": "etcdmesos.cluster.cutover",
     "etcdmesos.cluster.tasks.kills": "etcdmesos.cluster.tasks.launch",

@@ -132,7 +132,7 @@ class Client:
         """Stop the scheduler from changing the cluster.  0 seconds means until `resume`."""
         seconds = math.ceil(seconds)
         fields = {"seconds": seconds, "reason": reason}
-        return self._start("pause", fields, outcomes.paused(seconds))
+        return self._start("pause", fields, outcomes.paused(seconds), by_history=False)
 
     def resume(self) -> Operation:
         """End a pause, or continue a stopped adoption."""
@@ -188,19 +188,20 @@ class Client:
         """Add the external member NAME=PEER_URL.  The result is the command that starts it."""
         name = member.partition("=")[0]
         outcome = outcomes.external_member_added(name) if name else None
-        return self._start("move-out", {"member": member}, outcome)
+        return self._start("move-out", {"member": member}, outcome, by_history=False)
 
     def close_cluster(self, *, retry_for: float = 30.0) -> closure.Closing:
         """Stop all writes, and store the rest of the change log.
 
         Waiting raises OperationFailed once a step has failed for `retry_for` seconds.
         """
-        return closure.Closing(self.connection, self.connection.post("close", {}), retry_for)
+        return closure.Closing(self.connection, self.connection.submit("close", {}), retry_for)
 
     def reopen_cluster(self, *, force: bool = False, retry_for: float = 30.0) -> Operation:
         """Allow writes again after `close_cluster`."""
-        message = self.connection.post("reopen", {"force": force})
-        return Operation(message, partial(closure.await_reopened, self.connection, retry_for))
+        accepted = self.connection.submit("reopen", {"force": force})
+        wait = partial(closure.await_reopened, self.connection, accepted.order, retry_for)
+        return Operation(accepted.message, wait)
 
     def uninstall(self, cluster_name: str) -> Operation:
         """Stop all members and remove the framework.  The cluster's name is a safeguard."""
@@ -222,12 +223,19 @@ class Client:
         fields: Document,
         outcome: outcomes.Outcome | None = None,
         steps: outcomes.Steps = lambda _: [],
+        *,
+        by_history: bool = True,
     ) -> Operation:
-        """Request an operation.  Without an `outcome`, it is complete once it is accepted."""
-        message = self.connection.post(operation, fields)
+        """Request an operation.  Without an `outcome`, it is complete once it is accepted.
+
+        With `by_history`, the `outcome` is used only if the history does not have the request.
+        """
+        accepted = self.connection.submit(operation, fields)
         if outcome is None:
-            return Operation(message)
-        return Operation(message, partial(await_outcome, self.connection, outcome, steps))
+            return Operation(accepted.message)
+        order = accepted.order if by_history else ""
+        wait = partial(await_outcome, self.connection, outcome, steps, order=order)
+        return Operation(accepted.message, wait)
 
     def _schedulers(self) -> Schedulers:
         try:

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 from attrs import frozen
 
-from etcdmesos.client.connection import Connection
+from etcdmesos.client.connection import Accepted, Connection
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
-from etcdmesos.client.operation import Operation, timed_out
+from etcdmesos.client.operation import Operation, poll_order, timed_out
 from etcdmesos.client.status import Document
 
 POLL_SECONDS = 0.25
@@ -29,8 +29,9 @@ class Handover:
 class Closing(Operation):
     """A request to close the cluster.  It is complete when the backup target has every write."""
 
-    def __init__(self, connection: Connection, message: str, retry_for: float) -> None:
-        super().__init__(message, self._await_closed)
+    def __init__(self, connection: Connection, accepted: Accepted, retry_for: float) -> None:
+        super().__init__(accepted.message, self._await_closed)
+        self._order = accepted.order
         self._connection, self._retry_for = connection, retry_for
         self._status: Document = {}
 
@@ -48,14 +49,21 @@ class Closing(Operation):
 
     def _await_closed(self, deadline: float) -> str:
         advice = "the cluster is not safe to move yet: run close again to keep waiting, or reopen"
-        self._status = _await(self._connection, is_closed, self._retry_for, advice, deadline)
+        self._status = _await(
+            self._connection, self._order, is_closed, self._retry_for, advice, deadline
+        )
+        # The history has the first result, but the cluster may have changed since.
+        if not is_closed(self._status):
+            self._status = _await(
+                self._connection, "", is_closed, self._retry_for, advice, deadline
+            )
         return str(self._status["closure"]["text"])
 
 
-def await_reopened(connection: Connection, retry_for: float, deadline: float) -> str:
+def await_reopened(connection: Connection, order: str, retry_for: float, deadline: float) -> str:
     """Wait until the cluster accepts writes again."""
     advice = "writes are still stopped, and the scheduler keeps trying"
-    _await(connection, _is_reopened, retry_for, advice, deadline)
+    _await(connection, order, _is_reopened, retry_for, advice, deadline)
     return "the cluster is open"
 
 
@@ -80,12 +88,13 @@ def _is_reopened(status: Document) -> bool:
 
 def _await(
     connection: Connection,
+    order: str,
     done: Callable[[Document], bool],
     retry_for: float,
     advice: str,
     deadline: float,
 ) -> Document:
-    """Return the first status that is `done`.
+    """Return the status once the request `order` has succeeded or, without a history, is `done`.
 
     Raises OperationFailed once a step has failed for `retry_for` seconds.  Time without an active
     scheduler does not count.
@@ -95,7 +104,7 @@ def _await(
         failure = ""
         report: Callable[[str], None]
         try:
-            status = connection.get("status")
+            status, outcome = poll_order(connection, order, lambda s: "" if done(s) else None)
         except (NoAnswer, Refused) as error:
             text, report = f"{error}: trying again", connection.reporter.warning
         else:
@@ -103,9 +112,10 @@ def _await(
             if status["phase"] == "uninstalling":
                 raise OperationFailed("the cluster is being uninstalled")
             if status["phase"] != "recovering":
-                if done(status):
+                if outcome(status) is not None:
                     return dict(status)
-                text, failure = status["closure"]["text"], status["closure"]["failure"]
+                if closure := status["closure"]:
+                    text, failure = closure["text"], closure["failure"]
         now = time.monotonic()
         failing_since = (failing_since or now) if failure else None
         if failing_since is not None and now - failing_since >= retry_for:

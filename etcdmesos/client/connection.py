@@ -84,6 +84,15 @@ class Message:
 
 
 @frozen
+class Accepted:
+    """A scheduler's response to a request that it has accepted."""
+
+    message: str
+    order: str = ""
+    """The request's ID in the history.  Older schedulers return none."""
+
+
+@frozen
 class Token:
     """The admin token, with the texts for errors about it."""
 
@@ -177,6 +186,10 @@ class Connection:
         return body.decode(errors="replace")
 
     def post(self, operation: str, fields: Document) -> str:
+        """Request an operation, and return the response's text, as `submit` does."""
+        return self.submit(operation, fields).message
+
+    def submit(self, operation: str, fields: Document) -> Accepted:
         """Request an operation, and return the response.  Raises BadUsage without a token."""
         self.require_token()
         address, stats = self._find_scheduler()
@@ -185,7 +198,8 @@ class Connection:
         headers = {**self._token.headers(), "Content-Type": "application/json"}
         path = f"/v1/operations/{operation}"
         response = self._request(address, path, fields, headers)
-        return str(self._decode(address, path, *response)["text"])
+        body = self._decode(address, path, *response)
+        return Accepted(str(body["text"]), body.get("order", ""))
 
     def follow(self, only: str = "", deadline: float = math.inf) -> Iterator[Message]:
         """Yield statuses and events, or `only` one kind, until the monotonic time `deadline`.

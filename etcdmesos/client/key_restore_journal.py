@@ -14,6 +14,7 @@ from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import KeyRestoreFailed, NoAnswer, OperationFailed, Refused
 from etcdmesos.client.keys import KeyChanges
 from etcdmesos.client.location import NO_TARGET
+from etcdmesos.client.operation import poll_order
 from etcdmesos.client.outcomes import backed_up
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
@@ -22,7 +23,7 @@ STARTS_WITHIN = 120.0
 """Seconds to wait for a backup to start.  The scheduler limits the time of one in progress."""
 POLL_SECONDS = 0.25
 ATTEMPTS = 3
-"""A backup may be too old, if it was already in progress or its member was behind."""
+"""A backup may be too old, if its member was behind, or an older scheduler had already begun it."""
 
 
 class Journal:
@@ -46,6 +47,7 @@ class Journal:
         self._without_backup = without_backup
         self._silent = False
         self._begun = False
+        self._order = ""
         self._exact = wanted.exact
         self._fields = {
             "prefix": shown(wanted.prefix),
@@ -100,10 +102,10 @@ class Journal:
         raise OperationFailed(f"the backup lacks revision {revision}")
 
     def _await_backup(self, before: Document) -> Document:
-        """Return the status once the next backup is complete."""
-        outcome, deadline = backed_up(before), time.monotonic() + STARTS_WITHIN
+        """Return the status once the backup for the last request is complete."""
+        fallback, deadline = backed_up(before), time.monotonic() + STARTS_WITHIN
         while True:
-            status: Document = self._connection.get("status")
+            status, outcome = poll_order(self._connection, self._order, fallback)
             if status["role"] != LEADER:
                 raise OperationFailed("no scheduler is active")
             if outcome(status) is not None:
@@ -123,7 +125,7 @@ class Journal:
             # An older scheduler would reject the field, and take no backup.
             if self._exact and self._connection.accepts("restore-keys", "exact"):
                 more["exact"] = True
-            self._connection.post("restore-keys", {**self._fields, **more})
+            self._order = self._connection.submit("restore-keys", {**self._fields, **more}).order
         except (BadUsage, NoAnswer, Refused) as error:
             self._reporter.warning(f"warning: {consequence}: {error}")
             self._silent = True

@@ -5,15 +5,17 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from etcdmesos.client.connection import Connection
-from etcdmesos.client.errors import NoAnswer, Refused, WaitTimeout
+from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
 from etcdmesos.client.outcomes import Outcome, Steps
-from etcdmesos.client.status import HEALTHY, Status
+from etcdmesos.client.status import HEALTHY, Document, Status
 from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.units import shown_seconds, without_seconds
 
 POLL_SECONDS = 1.0
+ORDER_POLL_SECONDS = 0.5
 
 
 class Operation:
@@ -56,24 +58,59 @@ def timed_out(state: str) -> WaitTimeout:
     return WaitTimeout(f"timed out while waiting for the operation, which continues: {state}")
 
 
-def await_outcome(connection: Connection, outcome: Outcome, steps: Steps, deadline: float) -> str:
-    """Follow the status until `outcome` has a result, and report each of the `steps` once."""
-    reported, state = set[str](), "no status was received"
-    for message in connection.follow("status", deadline):
-        if message.kind == "cut":
-            state = message.body
-            connection.reporter.warning(f"{state}: trying again")
-            continue
-        status, state = message.body, message.body["why"]
-        if status["phase"] == "recovering":
-            continue  # this scheduler does not know the cluster's state yet
-        for line in steps(status):
-            if without_seconds(line) not in reported:
-                connection.reporter.info(line)
-                reported.add(without_seconds(line))
-        if (result := outcome(status)) is not None:
-            return result
-    raise timed_out(state)
+def poll_order(connection: Connection, order: str, fallback: Outcome) -> tuple[Document, Outcome]:
+    """Return the current status, and the function that finds the result of the request `order`.
+
+    The scheduler's history decides when a request has ended.  But an older scheduler returns no
+    `order`, and a history can lose a request in a failover.  Then the function is `fallback`, which
+    has only the status to go by.
+    """
+    # Read the status last, so that it shows everything that happened before the request ended.
+    entry = None
+    if order:
+        with suppress(Refused):  # the history does not have it
+            entry = connection.get(f"orders/{order}")
+    status = connection.get("status")
+    return status, fallback if entry is None else lambda _: _result_in_history(entry)
+
+
+def _result_in_history(entry: Document) -> str | None:
+    """Return the result in a response from /v1/orders, or None.  Raises OperationFailed."""
+    if entry["state"] == "failed":
+        raise OperationFailed(entry["result"])
+    return str(entry["result"]) if entry["state"] == "succeeded" else None
+
+
+def await_outcome(
+    connection: Connection, fallback: Outcome, steps: Steps, deadline: float, order: str = ""
+) -> str:
+    """Poll until the request `order` has a result, and report each of the `steps` once.
+
+    `poll_order` explains `fallback`.  Raises NoAnswer if no scheduler responds at first.
+    """
+    reported, state = set[str](), ""
+    while True:
+        try:
+            status, outcome = poll_order(connection, order, fallback)
+        except (NoAnswer, Refused) as error:
+            if not state:
+                raise
+            if str(error) != state:
+                connection.reporter.warning(f"{error}: trying again")
+            state = str(error)
+        else:
+            state = status["why"]
+            # A recovering scheduler does not know the cluster's state yet.
+            if status["phase"] != "recovering":
+                for line in steps(status):
+                    if without_seconds(line) not in reported:
+                        connection.reporter.info(line)
+                        reported.add(without_seconds(line))
+                if (result := outcome(status)) is not None:
+                    return result
+        if time.monotonic() >= deadline:
+            raise timed_out(state)
+        time.sleep(ORDER_POLL_SECONDS)
 
 
 def await_healthy(connection: Connection, timeout: float | None) -> Status:

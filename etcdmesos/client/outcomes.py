@@ -1,5 +1,9 @@
 """Recognizes the progress and the end of each operation in the statuses that follow its request.
 
+Normally the scheduler's history decides when an operation has ended (see `operation.poll_order`).
+The outcomes here are for a scheduler that is older or has lost the request.  Only `paused` and
+`external_member_added` always apply, because they wait for something other than the end.
+
 An argument named `before` is the last status before the request.
 """
 

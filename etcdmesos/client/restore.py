@@ -14,7 +14,7 @@ from etcdmesos.backups.manifest import is_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
 from etcdmesos.client import outcomes, repository
-from etcdmesos.client.connection import Connection, query
+from etcdmesos.client.connection import Accepted, Connection, query
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
 from etcdmesos.client.location import RepositoryConfig, locate_source, split_url
 from etcdmesos.client.log_tail import await_log
@@ -82,9 +82,10 @@ class Restore(Operation):
     """The restore that is in progress in the status `before`, or that starts after it."""
 
     def __init__(
-        self, connection: Connection, message: str, before: Document, at: Moment | None = None
+        self, connection: Connection, accepted: Accepted, before: Document, at: Moment | None = None
     ) -> None:
-        super().__init__(message, self._await_end)
+        super().__init__(accepted.message, self._await_end)
+        self._order = accepted.order
         self._connection, self._before, self._at = connection, before, at
         self._restored = outcomes.restored(before)
         self._choice: Choice | None = None
@@ -99,7 +100,9 @@ class Restore(Operation):
     def _await_end(self, deadline: float) -> str:
         if self._at is not None:
             self.await_choice(deadline)
-        return await_outcome(self._connection, self._restored, outcomes.current_step, deadline)
+        return await_outcome(
+            self._connection, self._restored, outcomes.current_step, deadline, self._order
+        )
 
     def _chosen(self, status: Document) -> str | None:
         restore = status["restore"] or {}
@@ -129,7 +132,7 @@ def start(connection: Connection, request: RestoreRequest) -> Restore:
     if at and at.time > time.time() - RECENT_SECONDS and "://" not in request.source:  # noqa: TID251
         await_log(connection, at)
     before = connection.get("status")
-    return Restore(connection, connection.post("restore", request.fields()), before, at)
+    return Restore(connection, connection.submit("restore", request.fields()), before, at)
 
 
 def in_progress(connection: Connection, request: RestoreRequest) -> Restore | None:
@@ -143,7 +146,7 @@ def in_progress(connection: Connection, request: RestoreRequest) -> Restore | No
             "etcd-mesos-ctl restore -wait"
         )
     message = f"following the restore from {running['source']}, which is already in progress"
-    return Restore(connection, message, status)
+    return Restore(connection, Accepted(message), status)
 
 
 def _matches(request: RestoreRequest, running: Document) -> bool:

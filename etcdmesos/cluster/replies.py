@@ -1,73 +1,79 @@
-"""TODO."""
+"""Answers to operators' requests, and the preconditions that many requests share."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
+from typing import Any
 
 from etcdmesos.cluster.queries.readiness import readiness_blocker
-from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import OperatorAsked
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.triggers import event_name
 
-
-def refuse(context: Context) -> Context:
-    """Answer that this request is not possible in this phase."""
-    request = event_of(context, e.OperatorAsked)
-    return refused(
-        context, request_blocker(context) or phase_blocker(context.model.phase, type(request))
-    )
-
-
-def another(context: Context, name: str) -> str:
-    """Why nothing can be done here about cluster `name`; "" when it is ours."""
-    ours = context.model.settings.cluster_name
-    return "" if name == ours else f"this scheduler manages cluster {ours}, not {name}"
-
-
-def request_blocker(context: Context) -> str:
-    """Why no request can be recorded at the moment; "" when it can be."""
-    model = context.model
-    if model.in_charge:
-        return ""
-    return f"not now: {readiness_blocker(model)}"
+REFUSE = "refuse"
+"""The name of the chart's action in the transitions that refuse a request."""
 
 
 def accepted(context: Context, text: str) -> Context:
-    """Answer that the request is accepted, once the save is confirmed."""
-    number = event_of(context, e.OperatorAsked).number
+    """Answer that the request is accepted.  The answer is sent after the record is saved."""
+    number = event_of(context, OperatorAsked).number
     return context.emit(AnswerOperator(number=number, accepted=True, text=text))
 
 
-def refused(context: Context, text: Reason | str) -> Context:
-    """Answer that the request is refused, and why."""
-    number = event_of(context, e.OperatorAsked).number
-    return context.emit(AnswerOperator(number=number, accepted=False, text=str(text)))
+def refused(context: Context, blocker: Reason) -> Context:
+    """Answer that the request is refused because of `blocker`."""
+    number = event_of(context, OperatorAsked).number
+    return context.emit(AnswerOperator(number=number, accepted=False, text=str(blocker)))
 
 
-REFUSE = "refuse"
-"""The action of transitions that refuse."""
+def refuse(context: Context) -> Context:
+    """Answer that the chart does not allow this request in the current phase."""
+    model = context.model
+    request = event_of(context, OperatorAsked)
+    blocker = request_blocker(model) or phase_blocker(model.phase, type(request))
+    return refused(context, blocker or refusal(f"not now: the phase is {model.phase}"))
 
 
-def phase_blocker(phase: str, request: type[OperatorAsked], *conditions: str) -> str:
-    """Why `request` is refused in `phase`, where these conditions of the chart hold; "" when the
-    chart allows it."""
-    why = _refusals(frozenset(conditions)).get((phase, event_name(request)))
-    return f"not now: the phase is {phase}, and {why}" if why else ""
+def refused_dry_run(blocker: Reason, *lines: str) -> dict[str, Any]:
+    """Return the dry run of a request that would be refused.  `lines` precede the refusal."""
+    return {"refused": str(blocker), "lines": [*lines, f"nothing would be done: {blocker}"]}
+
+
+def request_blocker(model: Model) -> Reason | None:
+    """Return why this scheduler cannot save any request now, or None."""
+    return None if model.in_charge else refusal(f"not now: {readiness_blocker(model)}")
+
+
+def member_blocker(model: Model, name: str) -> Reason | None:
+    """Return a refusal that lists the members if none of them is called `name`, or else None."""
+    error = model.record.unknown(name)
+    return refusal(error) if error else None
+
+
+def phase_blocker(phase: str, request: type[OperatorAsked], *conditions: str) -> Reason | None:
+    """Return why the chart refuses `request` in `phase`, or None.
+
+    `conditions` names the conditions of the chart that are true for this request.
+    """
+    why = _chart_refusals(frozenset(conditions)).get((phase, event_name(request)))
+    return refusal(f"not now: the phase is {phase}, and {why}") if why else None
 
 
 @cache
-def _refusals(holding: frozenset[str]) -> Mapping[tuple[str, str], str]:
-    """By state and trigger; of several transitions the first one counts."""
-    found: dict[tuple[str, str], str] = {}
+def _chart_refusals(true_conditions: frozenset[str]) -> Mapping[tuple[str, str], str]:
+    """Map each state and trigger to the reason why the chart refuses it, or to "" if it does not.
+
+    As in the chart itself, the first transition whose conditions are true counts.
+    """
+    refusals: dict[tuple[str, str], str] = {}
     for transition in read("cluster").transitions:
-        if holding.issuperset(transition.conditions):
+        if true_conditions.issuperset(transition.conditions):
             for state in transition.source:
                 why = transition.why if REFUSE in transition.before else ""
-                found.setdefault((state, transition.trigger), why)
-    return found
+                refusals.setdefault((state, transition.trigger), why)
+    return refusals

@@ -7,7 +7,9 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
+from etcdmesos.adapters.admin import event_log
 from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.purpose import MANUAL
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
 from etcdmesos.errors import BadUsage
@@ -15,6 +17,7 @@ from tests.adapters.locator.servers import Server
 from tests.admin_stand import TOKEN
 from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
 from tests.cli.ctl.test_restore_again import BACKUP, FINISH, UNDO
+from tests.cli.ctl.test_waits import TAKEN_OVER
 from tests.client import manual
 from tests.waiting import LIMIT
 
@@ -82,6 +85,59 @@ def test_a_cancelled_operation_fails():
         client.replace("etcd-2", undo=True).wait(LIMIT)
         with pytest.raises(OperationFailed, match="etcd-2 stays"):
             operation.wait(LIMIT)
+
+
+@pytest.mark.parametrize("earlier_one", ["backup sent\nbackup counted", "backup failed no room"])
+def test_a_backup_from_before_the_request_does_not_end_it(earlier_one):
+    with connected("given healthy backups=yes\ncatalogue\nbackup opened") as (stage, client):
+        operation = client.backup()
+        stage.play(f"{earlier_one}\ntick 2")
+        with pytest.raises(WaitTimeout):
+            operation.wait(timeout=0)
+        stage.play("backup opened\nbackup sent\nbackup counted")
+        backup = stage.model.backups.last
+        assert operation.wait(LIMIT).startswith(f"{backup.name} is complete: ")
+    assert backup.reason == MANUAL
+
+
+def test_a_wait_ends_with_the_history_although_another_member_is_down():
+    with connected("given healthy") as (stage, client):
+        operation = client.replace("etcd-2")
+        stage.play(REPLACEMENT.removesuffix("etcd etcd-1 etcd-3 etcd-4\ntick 3"))
+        stage.play("failed etcd-3\netcd etcd-1 etcd-4\ntick 3")
+        assert not client.status().healthy
+        result = operation.wait(timeout=0)
+        ends = [event["about"] for event in client.get("events")["events"]]
+    assert [result] == [end["result"] for end in ends if "ended" in end]
+
+
+@pytest.mark.parametrize("history", ["kept", "lost"])
+def test_a_wait_ends_after_a_failover(history):
+    with connected(BACKED_UP) as (stage, client):
+        operation = client.backup()
+        if history == "lost":
+            stage.events.__init__()
+        stage.play(TAKEN_OVER)
+        with pytest.raises(OperationFailed, match="another scheduler has taken over"):
+            operation.wait(LIMIT)
+
+
+def test_a_wait_ends_if_its_result_was_evicted(monkeypatch):
+    monkeypatch.setattr(event_log, "KEPT", 4)
+    with connected("given healthy") as (_, client):
+        operation = client.replace("etcd-2")
+        for _ in range(6):
+            client.replace("etcd-2", undo=True)
+        with pytest.raises(OperationFailed, match="no longer in the history"):
+            operation.wait(LIMIT)
+
+
+def test_the_status_decides_if_the_scheduler_returns_no_id(monkeypatch):
+    with connected("given healthy") as (stage, client):
+        monkeypatch.setattr(stage.events, "await_order_id", lambda *_: None)
+        operation = client.replace("etcd-2")
+        stage.play(REPLACEMENT)
+        assert operation.wait(LIMIT) == "etcd-2 has been replaced"
 
 
 def test_a_moment_can_be_a_revision_a_time_or_text():

@@ -17,8 +17,9 @@ from typing import Any
 
 from attrs import define, evolve, frozen
 
+from etcdmesos.cluster.requests.history import order_of
+from etcdmesos.cluster.requests.order import Order
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from etcdmesos.cluster.status.orders import Order
 
 KEPT = 5000
 """Events in memory.  Operators' commands are evicted last, but may take only half of the space."""
@@ -125,7 +126,7 @@ class EventLog:
 
     def __init__(self) -> None:
         self.origin = secrets.token_hex(4)
-        self._lock = threading.Lock()
+        self._lock = threading.Condition()
         self._numbers = itertools.count(1)
         self._newest = 0
         """The place of what came in last."""
@@ -175,6 +176,7 @@ class EventLog:
                 )
             self._follow(entry)
             self._evict()
+            self._lock.notify_all()
             return True
 
     def _update_series(self, happening: HistoryEntry, now: float) -> None:
@@ -216,13 +218,42 @@ class EventLog:
         about = entry.happening.about
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
-        elif "order" in about and (order := Order.of(about, entry.time.timestamp())) is not None:
+        elif "order" in about and (order := order_of(about, entry.time.timestamp())) is not None:
             self._orders[order.id] = order
 
     def orders(self) -> list[Order]:
         """Those whose end has not been noted."""
         with self._lock:
             return list(self._orders.values())
+
+    def await_order_id(self, number: int, timeout: float) -> str | None:
+        """Return the ID of this scheduler's request `number`, or None after `timeout` seconds.
+
+        The scheduler adds a request to this log just after it has sent the answer.
+        """
+
+        def find() -> str | None:
+            own = (e for e in reversed(self._entries.values()) if e.origin == self.origin)
+            ids = (str(entry.happening.about.get("order", "")) for entry in own)
+            return next((order_id for order_id in ids if order_id.endswith(f".{number}")), None)
+
+        with self._lock:
+            return self._lock.wait_for(find, timeout)
+
+    def order_state(self, order_id: str) -> tuple[str, str] | None:
+        """Return the state and the result of a request, or None if this log does not have it."""
+        with self._lock:
+            if order_id in self._orders:
+                return "in_progress", ""
+            for entry in reversed(self._entries.values()):
+                event = entry.happening
+                if event.about.get("ended") == order_id:
+                    # Older schedulers stored the result only in the text.
+                    result = str(event.about.get("result", event.text))
+                    return "failed" if event.warning else "succeeded", result
+                if event.about.get("order") == order_id:  # It ended with the answer.
+                    return "succeeded" if event.about.get("accepted") else "failed", event.text
+        return None
 
     def after(self, number: int) -> list[Entry]:
         """Those of this process with a higher id than `number`, oldest first."""

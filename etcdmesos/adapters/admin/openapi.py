@@ -87,7 +87,10 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
 
 _ACCEPTED = {
     "type": "object",
-    "properties": {"text": {"type": "string", "description": "What is being done"}},
+    "properties": {
+        "text": {"type": "string", "description": "What is being done"},
+        "order": {"type": "string", "description": "The command's ID, for /v1/orders/{id}"},
+    },
     "required": ["text"],
 }
 

@@ -152,6 +152,28 @@ paths:
                   events: {type: array, items: {$ref: "#/components/schemas/Event"}}
                 required: [events]
         "400": {$ref: "#/components/responses/Problem"}
+  /v1/orders/{id}:
+    get:
+      summary: Whether an operator's command has ended, according to the history
+      operationId: order
+      parameters:
+        - name: id
+          in: path
+          required: true
+          description: The `order` in the response that accepted the command
+          schema: {type: string}
+      responses:
+        "200":
+          description: The command's state
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  state: {type: string, enum: [in_progress, succeeded, failed]}
+                  result: {type: string, description: How the command ended; empty until then}
+                required: [state, result]
+        "404": {$ref: "#/components/responses/Problem"}
   /v1/incidents:
     get:
       summary: The periods in which the cluster was at risk or down
@@ -807,6 +829,7 @@ components:
             quorum: {type: boolean, description: Whether there is a quorum from then on}
             order: {type: string, description: The ID of an operator's command}
             ended: {type: string, description: The ID of a command that has finished}
+            result: {type: string, description: How that command ended; the event is a warning if it failed}
             operation: {type: string, description: The requested operation; its parameters are further fields}
             accepted: {type: boolean, description: Whether the command was accepted}
             by: {type: string, description: The name of the token that was used}

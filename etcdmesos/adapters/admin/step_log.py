@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator, Sequence
 
 from etcdmesos.adapters.admin.event_log import SAID_AGAIN, EventLog
 from etcdmesos.cluster.reason import Code, Reason, sentence
+from etcdmesos.cluster.requests.history import request_entries, result_entry
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry
 from etcdmesos.cluster.status.history import history_of
-from etcdmesos.cluster.status.orders import end_of, orders
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.statemachine.step import Event, Step
 
@@ -62,11 +62,11 @@ def happenings(
 ) -> Iterator[HistoryEntry]:
     """What came of a step, for people: orders of operators, what happened, and which of the orders
     in `events` have ended."""
-    open_before = events.orders()
-    yield from orders(event, step)
+    yield from request_entries(event, step)
     yield from history_of(event, before, step, now)
-    for order in open_before:
-        if (end := end_of(order, before, step.model, now)) is not None:
+    # The caller has added the request to `events` by now, so it can end in the same step.
+    for order in events.orders():
+        if (end := result_entry(order, before, step.model, now)) is not None:
             yield end
 
 

@@ -12,6 +12,7 @@ from http import HTTPStatus
 from typing import Any
 
 from starlette.applications import Starlette
+from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
@@ -27,10 +28,13 @@ from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation,
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, operator_name
 from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS, Watch
 from etcdmesos.adapters.http.server import Json
+from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import v1
 from etcdmesos.errors import BadUsage
 
 FOLLOWED = ("status", "event")
+LOG_SECONDS = 1.0
+"""How long the response to an accepted request waits for the request to appear in the history."""
 
 
 class Problem(Json):
@@ -114,7 +118,7 @@ def v1_app(
             answer = await answered(request, operation.asks, snapshot, operator, tokens)
             if not answer.accepted:
                 raise HTTPException(409, answer.text)
-            return Json({"text": answer.text}, status_code=202)
+            return await run_in_threadpool(_accepted, answer, events)
 
         return asked
 
@@ -140,6 +144,7 @@ def v1_app(
             Route("/logs", written),
             Route("/leftovers/snapshot", left_behind),
             Route("/events", happened),
+            Route("/orders/{id}", lambda request: _order(request, events, snapshot)),
             Route("/incidents", summarised),
             Route("/watch", followed),
             Route("/whoami", known),
@@ -154,6 +159,24 @@ def v1_app(
         ],
         exception_handlers={HTTPException: _problem, Refused: _refused, 500: _broken},
     )
+
+
+def _accepted(answer: AnswerOperator, events: EventLog) -> Response:
+    """Return the response to an accepted request, with its ID once the history has it."""
+    order_id = events.await_order_id(answer.number, LOG_SECONDS)
+    return Json({"text": answer.text, **({"order": order_id} if order_id else {})}, status_code=202)
+
+
+def _order(request: Request, events: EventLog, snapshot: Snapshot) -> Response:
+    """Return the state of the request whose ID is in the path.  Raises Refused if it is unknown."""
+    order_id = request.path_params["id"]
+    if found := events.order_state(order_id):
+        return Json({"state": found[0], "result": found[1]})
+    model, _ = snapshot()
+    if model.in_charge and order_id.startswith(f"{model.record.epoch}."):
+        # A scheduler drops one of its own requests only after it has ended.
+        return Json({"state": "failed", "result": "the result is no longer in the history"})
+    raise Refused(404, "this scheduler's history has no such command")
 
 
 def _path(operation: Operation) -> str:

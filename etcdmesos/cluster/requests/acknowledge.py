@@ -7,6 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
+from etcdmesos.cluster.reason import refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -17,8 +18,8 @@ from etcdmesos.statemachine.context import event_of
 
 
 def take_acknowledge(context: Context) -> Context:
-    """Clear only the named finding, so that nobody turns encryption off by accident."""
-    if blocker := request_blocker(context):
+    """Clear only the named finding, so that an operator cannot turn encryption off by accident."""
+    if blocker := request_blocker(context.model):
         return refused(context, blocker)
     match event_of(context, AcknowledgeAsked).finding:
         case "data_loss":
@@ -26,12 +27,12 @@ def take_acknowledge(context: Context) -> Context:
         case "protection":
             return _accept_protections(context)
         case other:
-            return refused(
-                context, f"cannot acknowledge '{other:.40}': use data_loss or protection"
-            )
+            unknown = refusal(f"cannot acknowledge '{other:.40}': use data_loss or protection")
+            return refused(context, unknown)
 
 
 def _accept_data_loss(context: Context) -> Context:
+    """Mark all past reseeds and restores as acknowledged."""
     record = context.model.record
     if not (losses := unacknowledged(record)):
         hint = f", but {reason}" if (reason := weakened(context.model)) else ""
@@ -45,6 +46,7 @@ def _accept_data_loss(context: Context) -> Context:
 
 
 def _accept_protections(context: Context) -> Context:
+    """Give up the cluster's protections that this scheduler's flags do not provide."""
     model = context.model
     if not (flags := missing_flags(model)):
         return accepted(context, "this scheduler has all of the cluster's protections")
@@ -56,7 +58,8 @@ def _accept_protections(context: Context) -> Context:
 
 def _with_own_protections(model: Model, now: float) -> Record:
     """Return the record with only this scheduler's protections, which outrank all known ones."""
-    own, former = Protections.of(model.settings), model.record.protections
+    own = Protections.of(model.settings)
+    former = model.record.protections
     record = evolve(model.record, protections=own)
     # The last acknowledgement may be from a clock that was ahead.
     at = max(model.unix_time(now), notes_of(record).protections_acknowledged_at + 1.0)

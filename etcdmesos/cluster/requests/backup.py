@@ -1,43 +1,87 @@
-"""TODO."""
+"""The command `backup now`, and the undo backup that a client requests before it restores keys.
+
+The backup that ends a request must have every write from before the request.  So a request never
+joins the backup in progress, whose snapshot may be older: it waits for the next one.
+"""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from etcdmesos.backups.purpose import MANUAL
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
 
+def backup_request_blocker(model: Model) -> Reason | None:
+    """Return why a request for a backup is refused, or None."""
+    if model.settings.backups is None:
+        return refusal("this scheduler takes no backups: start it with -backup-url")
+    return request_blocker(model)
+
+
 def take_backup_asked(context: Context) -> Context:
-    """Take a backup now."""
-    return _back_up(context, before_restore=False)
+    """Have a backup taken as soon as possible, even if none is due."""
+    return _request_backup(context, before_restore=False)
 
 
 def take_restore_keys(context: Context) -> Context:
-    """Take the backup that undoes a restore of some keys.  Every request appears in the history."""
+    """Have the backup taken that can undo a client's restore of some keys.
+
+    The client also sends this request without a need for a backup, only to add to the history.
+    """
     event = event_of(context, e.RestoreKeysAsked)
     if event.result:
         return accepted(context, "the restore has ended")
     if event.without_backup:
         return accepted(context, "the restore begins without a backup")
-    return _back_up(context, before_restore=True)
+    return _request_backup(context, before_restore=True)
 
 
-def _back_up(context: Context, *, before_restore: bool) -> Context:
-    settings, view = context.model.settings.backups, context.model.backups
-    if settings is None:
-        return refused(context, "this scheduler takes no backups: start it with -backup-url")
-    if refusal := request_blocker(context):
-        return refused(context, refusal)
-    look_at = min(view.look_at, context.now)
-    asked = evolve(view, asked=True, reason=MANUAL, before_restore=before_restore, look_at=look_at)
-    asked = evolve(asked, requests=view.requests | {event_of(context, e.OperatorAsked).number})
-    when = "as soon as a member is available"
-    if view.run is not None and not view.run.of_leftover:
-        when = f"after the backup of {view.run.member} that is in progress"
+def _request_backup(context: Context, *, before_restore: bool) -> Context:
+    """Add the request to those that the next backup fulfils, and answer when that will start."""
+    if blocker := backup_request_blocker(context.model):
+        return refused(context, blocker)
+    view = context.model.backups
+    view = evolve(
+        view,
+        asked=True,
+        requests=view.requests | {event_of(context, e.OperatorAsked).number},
+        reason=MANUAL,
+        before_restore=before_restore,
+        look_at=min(view.look_at, context.now),
+    )
     if context.model.phase == "recovering":
         when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
-    return accepted(context.update(backups=asked), f"a backup will start {when}")
+    elif view.run is not None and not view.run.of_leftover:
+        when = f"after the backup of {view.run.member} that is in progress"
+    else:
+        when = "as soon as a member is available"
+    return accepted(context.update(backups=view), f"a backup will start {when}")
+
+
+def backup_result(order: Order, before: Model, after: Model, _now: float) -> Result | None:
+    """End the order when the first backup that began after it is complete or has failed."""
+    if order.predates_failover(after):
+        return LOST_IN_FAILOVER
+    view = after.backups
+    if order.number in view.requests:
+        return None
+    backup = view.last
+    if backup is None or view.taken == before.backups.taken:
+        return failed(f"the backup failed: {view.failure}")
+    return succeeded(
+        f"{backup.name} is complete: {backup.size} bytes at revision {backup.revision}"
+    )
+
+
+def undo_backup_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+    """End a `restore-keys` order with its backup.  The client reports the restore's own result."""
+    result = backup_result(order, before, after, now)
+    if result is None or result.failed:
+        return result
+    return succeeded(f"its undo backup {result.text}")

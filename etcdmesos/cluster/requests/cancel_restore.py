@@ -1,18 +1,42 @@
-"""The operator can cancel the restore of a lost cluster until its new member is launched."""
+"""The command `cancel-restore`, which cancels the restore of a lost cluster."""
 
 from __future__ import annotations
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    refused,
+    request_blocker,
+)
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 
 
+def cancel_restore_blocker(model: Model) -> Reason | None:
+    """Return why no restore can be cancelled, or None."""
+    record = model.record
+    if record.uninstalling:
+        return refusal("the cluster is being uninstalled")
+    if record.deferred_restore is not None:
+        return None
+    if active_restore(model) is None:
+        return refusal("no restore of a lost cluster is in progress")
+    if not (record.lost_members or model.restoring.earlier_members):
+        return refusal("this restore creates a new cluster, so there are no members to go back to")
+    if record.members:
+        return refusal(
+            f"{record.members[0].name} is already restoring the backup: when it has finished, run "
+            "etcd-mesos-ctl lost-writes to recover newer writes"
+        )
+    return None
+
+
 def take_cancel_restore(context: Context) -> Context:
     """Put the lost members back, so that they restart with any data that their agents have."""
-    if blocker := request_blocker(context) or _cancel_blocker(context.model):
+    if blocker := request_blocker(context.model) or cancel_restore_blocker(context.model):
         return refused(context, blocker)
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())
@@ -23,22 +47,3 @@ def take_cancel_restore(context: Context) -> Context:
     if context.model.settings.restore.automatic:
         answer += "; otherwise -restore-policy=auto starts another restore"
     return accepted(context.update_record(deferred_restore=None), answer)
-
-
-def _cancel_blocker(model: Model) -> str:
-    """Return why no restore can be cancelled, or "" if one can."""
-    record = model.record
-    if record.uninstalling:
-        return "the cluster is being uninstalled"
-    if record.deferred_restore is not None:
-        return ""
-    if active_restore(model) is None:
-        return "no restore of a lost cluster is in progress"
-    if not (record.lost_members or model.restoring.earlier_members):
-        return "this restore creates a new cluster, so there are no members to go back to"
-    if record.members:
-        return (
-            f"{record.members[0].name} is already restoring the backup: when it has finished, run "
-            "etcd-mesos-ctl lost-writes to recover newer writes"
-        )
-    return ""

@@ -1,4 +1,8 @@
-"""The operator's commands `close` and `reopen`: when they are refused, and what they would do."""
+"""The commands `close` and `reopen`.
+
+A closed cluster rejects writes, and the backup target has all of its data, so another site can
+restore it without a loss.
+"""
 
 from __future__ import annotations
 
@@ -13,108 +17,105 @@ from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.revisions import revision_of
-from etcdmesos.cluster.reason import mebibytes
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, mebibytes, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed
+from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.status.closing import NO_LOG, TWO_CLUSTERS
+from etcdmesos.cluster.status.closing import NO_LOG, TWO_CLUSTERS, closure_stats
 from etcdmesos.statemachine.context import event_of
 
 MARK_STAYS = (
     "until the next change log segment is stored, a restore wrongly reports no missing writes"
 )
-ROOM = 10 * 1024 * 1024
-"""Free bytes of quota, for the largest request.  One that exceeds the quota raises NOSPACE, and
-that alarm replaces the closing one and allows deletes again."""
+MIN_FREE_QUOTA_BYTES = 10 * 1024 * 1024
+"""Room for the largest request.  A request that exceeds the quota raises NOSPACE, and that alarm
+replaces the closing alarm and allows deletes again."""
 
 
-def take_close(context: Context) -> Context:
-    """Save that the cluster is to be closed.  If it is already, its users may just have changed."""
-    if objection := request_blocker(context) or close_blocker(context.model, context.now):
-        return refused(context, objection)
-    said = "stopping all writes, then storing the rest of the change log and marking it as closed"
-    said = "; ".join([said, *_warnings(context.model)])
-    context = context.update(follower=expire_reads(context.model.follower))
-    return accepted(decide(CLOSURE, context, CloseOrdered()), said)
-
-
-def take_reopen(context: Context) -> Context:
-    """Save that the cluster is to take writes again."""
-    force, model = event_of(context, ReopenAsked).force, context.model
-    if objection := request_blocker(context) or reopen_blocker(model, force=force):
-        return refused(context, objection)
-    if model.record.closure is None:
-        return accepted(context, "nothing to do: the cluster is not closed")
-    if force:
-        said = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
-        return accepted(decide(CLOSURE, context, ReopenForced()), said)
-    said = (
-        "removing the closed mark at the backup target, then allowing writes; warning: "
-        f"{TWO_CLUSTERS}"
-    )
-    return accepted(decide(CLOSURE, context, ReopenOrdered()), said)
-
-
-def close_blocker(model: Model, now: float) -> str:
-    """Why the cluster cannot be closed; "" if it can be, or is closed already."""
+def close_blocker(model: Model, now: float) -> Reason | None:
+    """Return why the cluster cannot be closed, or None if it can be or is already closed."""
     if closed(model):
-        return ""
+        return None
     if not model.settings.change_log:
-        return NO_LOG
-    objection = gate.blocker(model, BeginClosing(), now)
-    problem = str(objection or "") or _of_the_data(model, now) or _of_the_target(model)
-    return f"the cluster cannot be closed now: {problem}" if problem else ""
+        return refusal(NO_LOG)
+    blocker = (
+        gate.blocker(model, BeginClosing(), now)
+        or _data_blocker(model, now)
+        or _change_log_blocker(model)
+    )
+    return refusal(f"the cluster cannot be closed now: {blocker}") if blocker else None
 
 
-def reopen_blocker(model: Model, *, force: bool) -> str:
-    """Why the cluster cannot be reopened; "" if it can be."""
-    if force or model.settings.change_log or not closed(model):
-        return ""
-    return f"the closed mark cannot be removed, because {NO_LOG}, or skip this with reopen -force"
-
-
-def _of_the_data(model: Model, now: float) -> str:
+def _data_blocker(model: Model, now: float) -> Reason | None:
+    """Return which alarm, corruption or lack of space prevents closing the cluster, or None."""
     members = model.record.members
     for alarm in assess(model, now).alarms:
         if not is_closing(alarm):
-            return f"etcd has raised {alarm.kind}; resolve the alarm first"
+            return refusal(f"etcd has raised {alarm.kind}; resolve the alarm first")
     if disagree(model) or any(suspected(model, member) for member in members):
-        return "the members' data differs; wait until the corrupt member is replaced"
+        return refusal("the members' data differs; wait until the corrupt member is replaced")
     for member in members:
         latest = model.view(member.name).latest
-        if latest is not None and latest.db_size + ROOM > quota_of(member, model.settings):
-            room = mebibytes(ROOM)
-            return f"{member.name} is within {room} of its quota; run etcd-mesos-ctl defrag"
-    return ""
+        if latest and latest.db_size + MIN_FREE_QUOTA_BYTES > quota_of(member, model.settings):
+            room = mebibytes(MIN_FREE_QUOTA_BYTES)
+            return refusal(
+                f"{member.name} is within {room} of its quota; run etcd-mesos-ctl defrag"
+            )
+    return None
 
 
-def _of_the_target(model: Model) -> str:
-    follower, drill = model.follower, last_drill(model)
+def _change_log_blocker(model: Model) -> Reason | None:
+    """Return why the last writes could not be stored in a restorable change log, or None."""
+    follower = model.follower
     if follower.store_failure or model.backups.failures:
-        return f"the backup target is failing: {follower.store_failure or model.backups.failure}"
+        failure = follower.store_failure or model.backups.failure
+        return refusal(f"the backup target is failing: {failure}")
     if follower.read_failure:
-        return f"the changes cannot be read: {follower.read_failure}"
+        return refusal(f"the changes cannot be read: {follower.read_failure}")
     if follower.base is None or follower.cluster_id != model.record.cluster_id:
-        return "the change log has not started yet; try again after the first backup"
+        return refusal("the change log has not started yet; try again after the first backup")
+    drill = last_drill(model)
     if drill is not None and drill.backup == follower.base.name and not drill.flawless:
-        return f"{drill.backup} failed its drill; run etcd-mesos-ctl backup now"
-    return ""
+        return refusal(f"{drill.backup} failed its drill; run etcd-mesos-ctl backup now")
+    return None
+
+
+def take_close(context: Context) -> Context:
+    """Begin to close the cluster.
+
+    If it is already closed, check it again, because etcd's users may have changed since.
+    """
+    model = context.model
+    if blocker := request_blocker(model) or close_blocker(model, context.now):
+        return refused(context, blocker)
+    plan = "stopping all writes, then storing the rest of the change log and marking it as closed"
+    answer = "; ".join([plan, *_close_warnings(model)])
+    context = context.update(follower=expire_reads(model.follower))
+    return accepted(decide(CLOSURE, context, CloseOrdered()), answer)
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
-    """What `close` would do now."""
-    why_not = phase_blocker(model.phase, CloseAsked) or close_blocker(model, now)
-    closure, follower = model.record.closure, model.follower
-    if why_not:
-        return _nothing(why_not)
+    """Describe what `close` would do now."""
+    if blocker := phase_blocker(model.phase, CloseAsked) or close_blocker(model, now):
+        return refused_dry_run(blocker)
+    closure = model.record.closure
     if closure is not None and closure.closed_at:
         return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
+    follower = model.follower
     revision = max(revision_of(model, member) for member in model.record.members)
-    need = why_backup(follower, closing=True)
-    backup = f", and a new backup is taken, because {need}" if need else ""
+    backup_reason = why_backup(follower, closing=True)
+    backup = f", and a new backup is taken, because {backup_reason}" if backup_reason else ""
     lines = [
         f"the cluster has revision {revision}, and the backup target has revision {follower.end}",
         "1. an alarm makes every member reject writes; reads continue, and leases still run out",
@@ -122,22 +123,66 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
         "replacements, reseeds and restores are suspended until you run etcd-mesos-ctl reopen",
     ]
-    return {"refused": "", "lines": [*lines, *_warnings(model)]}
+    return {"refused": "", "lines": [*lines, *_close_warnings(model)]}
 
 
-def _warnings(model: Model) -> list[str]:
+def _close_warnings(model: Model) -> list[str]:
+    """Return a warning if etcd uses authentication, because closing does not freeze its users."""
     users = model.follower.tail.users if model.follower.tail is not None else None
-    unchecked = (
+    warning = (
         "warning: etcd before 3.6 lets every client change the users and roles of a closed cluster"
     )
-    return [unchecked] if users is not None and users.enabled else []
+    return [warning] if users is not None and users.enabled else []
+
+
+def close_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when writes have stopped and the backup target has all of them."""
+    closure = after.record.closure
+    if after.record.uninstalling:
+        return failed("the cluster is being uninstalled")
+    if closure is None or closure.reopening:
+        return failed(f"the cluster was not closed: {after.closing.refusal or 'it was reopened'}")
+    if closure.stage is not ClosureStage.CLOSED or after.phase == "recovering":
+        return None
+    stats = closure_stats(after, now)
+    if stats is None or stats["failure"] or stats["checking_users"]:
+        return None
+    return succeeded(stats["text"])
+
+
+def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
+    """Return why the cluster cannot be reopened, or None."""
+    if force or model.settings.change_log or not closed(model):
+        return None
+    return refusal(
+        f"the closed mark cannot be removed, because {NO_LOG}, or skip this with reopen -force"
+    )
+
+
+def take_reopen(context: Context) -> Context:
+    """Begin to reopen the cluster, so that it accepts writes again."""
+    model = context.model
+    force = event_of(context, ReopenAsked).force
+    if blocker := request_blocker(model) or reopen_blocker(model, force=force):
+        return refused(context, blocker)
+    if model.record.closure is None:
+        return accepted(context, "nothing to do: the cluster is not closed")
+    if force:
+        answer = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
+        return accepted(decide(CLOSURE, context, ReopenForced()), answer)
+    answer = (
+        "removing the closed mark at the backup target, then allowing writes; warning: "
+        f"{TWO_CLUSTERS}"
+    )
+    return accepted(decide(CLOSURE, context, ReopenOrdered()), answer)
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
-    """What `reopen` would do now."""
-    why_not = phase_blocker(model.phase, ReopenAsked) or reopen_blocker(model, force=force)
-    if why_not or model.record.closure is None:
-        return _nothing(why_not or "the cluster is not closed")
+    """Describe what `reopen` would do now."""
+    if blocker := phase_blocker(model.phase, ReopenAsked) or reopen_blocker(model, force=force):
+        return refused_dry_run(blocker)
+    if model.record.closure is None:
+        return refused_dry_run(refusal("the cluster is not closed"))
     mark = f"may stay: {MARK_STAYS}" if force else "is removed"
     lines = [
         f"1. the closed mark at the backup target {mark}",
@@ -147,5 +192,11 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
     return {"refused": "", "lines": lines}
 
 
-def _nothing(why: str) -> dict[str, Any]:
-    return {"refused": why, "lines": [f"nothing would be done: {why}"]}
+def reopen_result(_order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+    """End the order when the cluster accepts writes again."""
+    closure = after.record.closure
+    if after.record.uninstalling:
+        return failed("the cluster is being uninstalled")
+    if closure is None:
+        return succeeded("the cluster is open")
+    return None if closure.reopening else failed("the cluster was closed again")

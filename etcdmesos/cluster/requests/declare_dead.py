@@ -1,4 +1,8 @@
-"""TODO."""
+"""The command `declare-dead`, with which an operator confirms deaths that Mesos cannot confirm.
+
+The scheduler then treats the members as proven dead, which can allow a reseed or a restore.  So the
+request is refused while a member shows any sign of life.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,14 @@ from etcdmesos.cluster.observe.tasks import take_end
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.members import silent_for, statuses
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    member_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
 from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
@@ -24,39 +35,60 @@ from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import TimerFired
 
 
-def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> str:
-    """Why the operator can't declare the members `names` dead; "" when he can."""
+def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> Reason | None:
+    """Return why the members `names` cannot be declared dead, or None."""
     if not names:
-        return "name the members that are dead"
+        return refusal("name the members that are dead")
     for name in names:
         member = model.record.member(name)
         if member is None:
-            return model.record.unknown(name)
-        if objection := "" if model.ended(member) else _sign_of_life(model, member, now):
-            return f"{name} {objection}"
-    return ""
+            return member_blocker(model, name)
+        if not model.ended(member) and (blocker := _liveness_blocker(model, member, now)):
+            return blocker
+    return None
 
 
-def _sign_of_life(model: Model, member: Member, now: float) -> str:
-    """What shows that `member` is alive, as the rest of a clause; "" when nothing does."""
+def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None:
+    """Return what shows that `member` has not died, or None."""
+    name = member.name
     if not member.tasks and member.outside is None:
-        return "has not been launched yet"
+        return refusal(f"{name} has not been launched yet")
     for status in statuses(model, member):
         if status.state in ALIVE and status.task_id not in model.mesos.unaccounted:
-            return (
-                f"is running, according to its agent ({status.state.value}): stop its task or, if "
-                "the agent is dead too, wait until Mesos reports the agent as lost"
+            return refusal(
+                f"{name} is running, according to its agent ({status.state.value}): stop its task "
+                "or, if the agent is dead too, wait until Mesos reports the agent as lost"
             )
     if serves_others(member, assess(model, now)):
-        return "is serving as part of the quorum"
+        return refusal(f"{name} is serving as part of the quorum")
     if silent_for(model, member, now) <= model.settings.probe_patience:
-        return "answered a moment ago, or has not been probed yet: try again in ten seconds"
-    return ""
+        return refusal(
+            f"{name} answered a moment ago, or has not been probed yet: try again in ten seconds"
+        )
+    return None
+
+
+def take_declare_dead(context: Context) -> Context:
+    """Record that every task of the named members has exited."""
+    model = context.model
+    names = event_of(context, e.DeclareDeadAsked).members
+    if blocker := request_blocker(model) or declare_dead_blocker(model, context.now, names):
+        return refused(context, blocker)
+    for member in model.record.members:
+        if member.name in names:
+            context = context.update_member(as_mortal(member))
+    for status in ends_of(model.record, names):
+        if not model.known_dead(status.task_id):
+            context = take_end(context, status)
+    return accepted(stop_waiting(context, names), f"declared {', '.join(names)} dead")
 
 
 def ends_of(record: Record, names: Iterable[str]) -> list[TaskStatus]:
-    """The end of every task of those members, as Mesos reports it for an agent marked as gone:
-    every version of the scheduler can read that in the record."""
+    """Return a terminal status for every task of the members `names`.
+
+    It has the state that Mesos reports for an agent that was marked as gone, because every version
+    of the scheduler can read that state in the record.
+    """
     return [
         TaskStatus(
             task_id=task.id,
@@ -73,7 +105,10 @@ def ends_of(record: Record, names: Iterable[str]) -> list[TaskStatus]:
 
 
 def as_mortal(member: Member) -> Member:
-    """`member`, which may be declared dead: one outside gets a task that stands for its end."""
+    """Return `member`, with a placeholder task if it is an external member without one.
+
+    The record stores a member's death as the final state of its task.
+    """
     if member.tasks or member.outside is None:
         return member
     task_id = f"{member.name}-{member.id}"
@@ -82,60 +117,42 @@ def as_mortal(member: Member) -> Member:
 
 
 def dry_run_of_declaring_dead(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
-    """What would happen if the operator declared the members `names` dead.
-
-    `lines` is for people; nothing is changed by asking.
-    """
-    refused = declare_dead_blocker(model, now, names)
-    lines = [_described(model, m, now) for m in model.record.members if m.name in names]
-    outcome = f"nothing would be done: {refused}" if refused else _outcome(model, now, names)
-    return {"refused": refused, "lines": [*lines, outcome]}
+    """Describe the members `names`, and what would happen if they were declared dead."""
+    members = [member for member in model.record.members if member.name in names]
+    lines = [_describe_member(model, member, now) for member in members]
+    if blocker := declare_dead_blocker(model, now, names):
+        return refused_dry_run(blocker, *lines)
+    return {"refused": "", "lines": [*lines, _describe_consequence(model, now, names)]}
 
 
-def _described(model: Model, member: Member, now: float) -> str:
-    said = ", ".join(status.state.value for status in statuses(model, member))
+def _describe_member(model: Model, member: Member, now: float) -> str:
+    """Describe what the probes and Mesos say about whether `member` is alive."""
     silence = silent_for(model, member, now)
-    answers = f"has not answered for {silence:.0f} s" if silence else "answers"
+    health = f"has not answered for {silence:.0f} s" if silence else "answers"
     if model.ended(member):
-        answers = "is known to be dead"
+        health = "is known to be dead"
     if member.outside is not None:
-        return f"{member.name} at {member.host} {answers}; Mesos does not track external members"
-    told = f"reports its task as {said}" if said else "has not reported on its task yet"
-    return f"{member.name} on {member.hostname} {answers}; Mesos {told}"
+        return f"{member.name} at {member.host} {health}; Mesos does not track external members"
+    states = ", ".join(status.state.value for status in statuses(model, member))
+    report = f"reports its task as {states}" if states else "has not reported on its task yet"
+    return f"{member.name} on {member.hostname} {health}; Mesos {report}"
 
 
-def _outcome(model: Model, now: float, names: Sequence[str]) -> str:
-    """What would follow, all else being as it is."""
-    ends = {status.task_id: status for status in ends_of(model.record, names)}
+def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str:
+    """Describe what the scheduler would do next, by asking the gate about a copy of the model in
+    which the members `names` are dead."""
+    dead_tasks = {status.task_id: status for status in ends_of(model.record, names)}
     members = tuple(as_mortal(m) if m.name in names else m for m in model.record.members)
     record = evolve(model.record, members=members)
-    after = evolve(model, record=record, tasks={**model.tasks, **ends})
+    after = evolve(model, record=record, tasks={**model.tasks, **dead_tasks})
     after = stop_waiting(Context(model=after, event=TimerFired(), now=now), names).model
     paused = "nothing else would happen until the pause ends" if model.pause(now) else ""
     if all(after.ended(member) for member in after.record.members):
-        what = (
-            paused
-            or gate.blocker(after, RestoreLost(), now)
-            or "it would be restored from its newest backup at once"
-        )
-        return f"every member would be dead, and the cluster lost: {what}"
+        blocker = paused or gate.blocker(after, RestoreLost(), now)
+        next_step = blocker or "it would be restored from its newest backup at once"
+        return f"every member would be dead, and the cluster lost: {next_step}"
     if quorum_gone(after, now):
         after = watch(Context(model=after, event=TimerFired(), now=now)).model
-        waits = paused or gate.blocker(after, BeginReseed(), now)
-        next_step = waits or "the cluster would be reseeded at once"
-        return f"quorum would be lost: {next_step}"
+        blocker = paused or gate.blocker(after, BeginReseed(), now)
+        return f"quorum would be lost: {blocker or 'the cluster would be reseeded at once'}"
     return f"{', '.join(names)} would be replaced one by one{' after the pause' if paused else ''}"
-
-
-def take_declare_dead(context: Context) -> Context:
-    """Record that members are dead when Mesos can no longer tell."""
-    names, model = event_of(context, e.DeclareDeadAsked).members, context.model
-    if objection := request_blocker(context) or declare_dead_blocker(model, context.now, names):
-        return refused(context, objection)
-    for member in model.record.members:
-        if member.name in names:
-            context = context.update_member(as_mortal(member))
-    ends = [s for s in ends_of(model.record, names) if not model.known_dead(s.task_id)]
-    for status in ends:
-        context = take_end(context, status)
-    return accepted(stop_waiting(context, names), f"declared {', '.join(names)} dead")

@@ -1,64 +1,79 @@
-"""TODO."""
+"""The command `defrag`, which compacts etcd's history and then defragments each member."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from etcdmesos.cluster.defrag import running as defrag
-from etcdmesos.cluster.defrag.running import doing
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.reason import mebibytes
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, mebibytes, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
 from etcdmesos.cluster.state.events import DefragAsked
 from etcdmesos.cluster.state.model import Context, Model
 
 
+def defrag_blocker(model: Model, now: float) -> Reason | None:
+    """Return why a new defragmentation cannot begin now, or None."""
+    if model.defrag is not None and model.defrag.under_way and model.defrag.early:
+        return refusal(
+            "not now: -auto-defrag is defragmenting members; try again when it has finished"
+        )
+    if blocker := defrag.doing(model) or phase_blocker(model.phase, DefragAsked):
+        return blocker
+    if blocker := gate.blocker(model, DefragmentMember(), now):
+        return refusal(f"not now: {blocker}; members do not answer during defragmentation")
+    return None
+
+
 def take_defrag(context: Context) -> Context:
-    """Begin to free space in etcd."""
+    """Begin to compact and defragment, or join a run in progress that also compacts."""
     model = context.model
-    compacts = model.defrag is not None and not model.defrag.early
-    if compacts and not request_blocker(context) and (under_way := defrag.doing(model)) is not None:
-        return accepted(context, str(under_way))
-    if objection := request_blocker(context) or defrag_blocker(model, context.now):
-        return refused(context, objection)
+    if blocker := request_blocker(model):
+        return refused(context, blocker)
+    run_compacts = model.defrag is not None and not model.defrag.early
+    if run_compacts and (progress := defrag.doing(model)):
+        return accepted(context, str(progress))
+    if blocker := defrag_blocker(model, context.now):
+        return refused(context, blocker)
     context = defrag.begin(context)
     return accepted(context, "compacting all history, then defragmenting the members one by one")
 
 
-def defrag_blocker(model: Model, now: float) -> str:
-    """Why the operator can't have space freed now; "" when he can."""
-    if model.defrag is not None and model.defrag.under_way and model.defrag.early:
-        return "not now: -auto-defrag is defragmenting members; try again when it has finished"
-    if (under_way := doing(model)) is not None:
-        return str(under_way)
-    if refused := phase_blocker(model.phase, DefragAsked):
-        return refused
-    if (why_not := gate.blocker(model, DefragmentMember(), now)) is not None:
-        return f"not now: {why_not}; members do not answer during defragmentation"
-    return ""
-
-
 def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
-    """What freeing space would do now; nothing is changed by asking."""
-    refused, state = defrag_blocker(model, now), assess(model, now)
-    members = sorted(voters(model.record), key=lambda member: member.id == state.leader)
+    """Describe what `defrag` would do now, and how much space each member uses."""
+    if blocker := defrag_blocker(model, now):
+        return refused_dry_run(blocker)
+    state = assess(model, now)
     lines = [
         "all history would be compacted: only the current value of each key is kept",
         "members would be defragmented one by one, and each would be unavailable during its turn:",
     ]
-    for member in members:
+    for member in sorted(voters(model.record), key=lambda member: member.id == state.leader):
         latest = model.view(member.name).latest
         if latest is not None:
             unused = mebibytes(max(0, latest.db_size - latest.db_size_in_use))
-            last = " (the leader, so it comes last)" if member.id == state.leader else ""
+            note = " (the leader, so it comes last)" if member.id == state.leader else ""
             size = mebibytes(latest.db_size)
-            lines.append(f"{member.name}{last} has {size}, of which {unused} are already unused")
+            lines.append(f"{member.name}{note} has {size}, of which {unused} are already unused")
     if any(alarm.kind == NOSPACE for alarm in state.alarms):
         lines.append("then the alarm NOSPACE would be disarmed, if that made enough room")
-    if refused:
-        lines = [f"nothing would be done: {refused}"]
-    return {"refused": refused, "lines": lines}
+    return {"refused": "", "lines": lines}
+
+
+def defrag_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+    """End the order when the defragmentation has finished or failed."""
+    run = after.defrag
+    if run is None or order.predates_failover(after):
+        return LOST_IN_FAILOVER
+    return None if run.under_way else Result(str(run.outcome or "done"), failed=run.failed)

@@ -1,4 +1,7 @@
-"""TODO."""
+"""The commands `move-in` and `move-out`, which migrate a cluster to Mesos and away from it.
+
+External members are those that run outside Mesos.  The operator starts and stops them.
+"""
 
 from __future__ import annotations
 
@@ -19,98 +22,119 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import place_of
 from etcdmesos.statemachine.context import event_of
 
-NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
-"""What an outsider may be called: it stands in a command line and in etcd's --initial-cluster."""
+EXTERNAL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+"""The valid names of external members.  They appear in a shell command and in --initial-cluster."""
 
 
 def take_move_in(context: Context) -> Context:
-    """Have all members run here, which also takes back the way out."""
-    outside = external_members(context.model.record)
-    if objection := request_blocker(context):
-        return refused(context, objection)
-    if not outside and context.model.record.move is None:
+    """Begin to replace the external members with members on Mesos.  This cancels a move-out."""
+    model = context.model
+    if blocker := request_blocker(model):
+        return refused(context, blocker)
+    external = external_members(model.record)
+    if external:
+        answer = f"replacing {', '.join(member.name for member in external)} with members on Mesos"
+    elif model.record.move is not None:
+        answer = "all members will stay on Mesos"
+    else:
         return accepted(context, "nothing to do: all members run on Mesos")
-    names = ", ".join(member.name for member in outside)
-    said = (
-        f"replacing {names} with members on Mesos" if outside else "all members will stay on Mesos"
-    )
-    return accepted(decide(MOVE, forget_failures(context), InwardOrdered()), said)
+    return accepted(decide(MOVE, forget_failures(context), InwardOrdered()), answer)
 
 
-def take_move_out(context: Context) -> Context:
-    """Have members here leave for those outside, and let the operator start another one there."""
-    text = event_of(context, MoveOutAsked).member
-    if objection := request_blocker(context) or move_out_blocker(context.model, text):
-        return refused(context, objection)
-    context = decide(MOVE, context, OutwardOrdered())
-    if not text:
-        return accepted(
-            context, "members on Mesos will be removed once external members have caught up"
-        )
-    name, _, peer_url = text.partition("=")
-    said = f"adding {name} to etcd's member list: start it with the command that status will show"
-    return accepted(decide(MOVE, context, OutsiderInvited(name=name, peer_url=peer_url)), said)
+def move_in_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the last external member has been removed."""
+    record = after.record
+    if record.moves_out:
+        return failed("the move-in was cancelled by etcd-mesos-ctl move-out")
+    if record.move is not None or not has_settled(after, now):
+        return None
+    removed = ", ".join(member.name for member in record.left_outside)
+    advice = f"; you can now stop {removed}" if removed else ""
+    return succeeded(f"all members run on Mesos{advice}")
 
 
-def dry_run_of_move_out(model: Model, text: str, now: float) -> dict[str, Any]:
-    """What moving the cluster out would do; `lines` is for people."""
-    refused = phase_blocker(model.phase, MoveOutAsked) or move_out_blocker(model, text)
-    if refused:
-        return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
+def move_out_blocker(model: Model, new_member: str) -> Reason | None:
+    """Return why the external member `new_member` cannot be added, or None.
+
+    `new_member` is NAME=PEER_URL, or "" if the request adds no member.
+    """
+    if not new_member:
+        return None
     record = model.record
-    order = in_leaving_order(record.members, assess(model, now))
-    here = [member.name for member in order if member.outside is None]
-    lacking = record.target_size - len(external_members(record))
-    add = (
-        f"1. add external members one by one ({lacking} more): etcd-mesos-ctl move-out "
-        "NAME=PEER_URL prints each start command"
-    )
-    return {
-        "refused": "",
-        "lines": [
-            add if lacking > 0 else "1. there are enough external members",
-            (
-                f"2. each one that catches up replaces a member on Mesos: {', '.join(here)} (the "
-                "leader last)"
-            ),
-            "3. once no member is left on Mesos, the framework is removed and etcd keeps running",
-            "until then, etcd-mesos-ctl move-in cancels the move",
-        ],
-    }
-
-
-def move_out_blocker(model: Model, text: str) -> str:
-    """Why the cluster can't be let go, to the member in `text` (NAME=PEER_URL) if there is one; ""
-    when it can be."""
-    record = model.record
-    if not text:
-        return ""
-    name, _, url = text.partition("=")
-    awaited = learner(record)
-    if awaited is not None and awaited.outside is not None and awaited.step in NOT_STARTED:
-        return (
-            f"start {awaited.name} first, or remove it with etcd-mesos-ctl replace {awaited.name}"
+    name, _, url = new_member.partition("=")
+    joining = learner(record)
+    if joining is not None and joining.outside is not None and joining.step in NOT_STARTED:
+        return refusal(
+            f"start {joining.name} first, or remove it with etcd-mesos-ctl replace {joining.name}"
         )
-    if not NAME.fullmatch(name) or OURS.fullmatch(name):
-        return (
-            f"'{text:.200}' must be NAME=PEER_URL, such as a=http://a.example.com:2380; NAME may "
-            "contain letters, digits, '.', '_' and '-', and names like etcd-1 are reserved"
+    if not EXTERNAL_NAME.fullmatch(name) or OURS.fullmatch(name):
+        return refusal(
+            f"'{new_member:.200}' must be NAME=PEER_URL, such as a=http://a.example.com:2380; NAME "
+            "may contain letters, digits, '.', '_' and '-', and names like etcd-1 are reserved"
         )
     try:
         scheme, _, _ = place_of(url)
     except ValueError as error:
-        return f"the peer URL of {name}: {error}"
+        return refusal(f"the peer URL of {name}: {error}")
     if record.member(name) is not None:
-        return f"a member named {name} already exists"
+        return refusal(f"a member named {name} already exists")
     if any(url in member.peer_urls for member in record.members):
-        return f"a member already uses {url}"
-    # On the way to TLS there are both, and only a member with a certificate reaches them all.
-    if scheme != (wanted := max(member.scheme for member in record.members)):
-        return f"the peer URL of {name} must begin with {wanted}:// to match the other members"
-    return ""
+        return refusal(f"a member already uses {url}")
+    # During a change to TLS, members use both http and https.  `max` then picks https, because only
+    # a member with a certificate can reach all the others.
+    required = max(member.scheme for member in record.members)
+    if scheme != required:
+        return refusal(
+            f"the peer URL of {name} must begin with {required}:// to match the other members"
+        )
+    return None
+
+
+def take_move_out(context: Context) -> Context:
+    """Begin to replace the members on Mesos with external ones, and add the named one, if any."""
+    model = context.model
+    new_member = event_of(context, MoveOutAsked).member
+    if blocker := request_blocker(model) or move_out_blocker(model, new_member):
+        return refused(context, blocker)
+    context = decide(MOVE, context, OutwardOrdered())
+    if not new_member:
+        answer = "members on Mesos will be removed once external members have caught up"
+        return accepted(context, answer)
+    name, _, peer_url = new_member.partition("=")
+    answer = f"adding {name} to etcd's member list: start it with the command that status will show"
+    return accepted(decide(MOVE, context, OutsiderInvited(name=name, peer_url=peer_url)), answer)
+
+
+def dry_run_of_move_out(model: Model, new_member: str, now: float) -> dict[str, Any]:
+    """Describe the steps of a move-out.  `new_member` is NAME=PEER_URL, or ""."""
+    if blocker := phase_blocker(model.phase, MoveOutAsked) or move_out_blocker(model, new_member):
+        return refused_dry_run(blocker)
+    record = model.record
+    leaving_order = in_leaving_order(record.members, assess(model, now))
+    on_mesos = ", ".join(member.name for member in leaving_order if member.outside is None)
+    missing = record.target_size - len(external_members(record))
+    add_members = (
+        f"1. add external members one by one ({missing} more): etcd-mesos-ctl move-out "
+        "NAME=PEER_URL prints each start command"
+    )
+    lines = [
+        add_members if missing > 0 else "1. there are enough external members",
+        f"2. each one that catches up replaces a member on Mesos: {on_mesos} (the leader last)",
+        "3. once no member is left on Mesos, the framework is removed and etcd keeps running",
+        "until then, etcd-mesos-ctl move-in cancels the move",
+    ]
+    return {"refused": "", "lines": lines}

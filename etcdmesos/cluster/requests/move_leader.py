@@ -1,4 +1,7 @@
-"""TODO."""
+"""The command `move-leader`, which transfers etcd's leadership.
+
+Its precondition is in `membership/leader_transfer.py`, because the planners also use it.
+"""
 
 from __future__ import annotations
 
@@ -9,18 +12,37 @@ from etcdmesos.cluster.membership.leader_transfer import (
 )
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.commands import MoveLeader
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
 
 def take_move_leader(context: Context) -> Context:
-    """Transfer etcd's leadership to another member."""
-    name, model = event_of(context, e.MoveLeaderAsked).member, context.model
-    if objection := request_blocker(context) or leader_transfer_blocker(model, context.now, name):
-        return refused(context, objection)
+    """Transfer etcd's leadership to the named member, or by default to the best follower."""
+    model = context.model
+    name = event_of(context, e.MoveLeaderAsked).member
+    if blocker := request_blocker(model) or leader_transfer_blocker(model, context.now, name):
+        return refused(context, blocker)
     state = assess(model, context.now)
     member = model.record.member(name) or successor(model, state, context.now)
     assert member is not None
     context = hand_over(context, state, member)
     return accepted(context, f"moving leadership to {member.name}")
+
+
+def move_leader_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the transfer has failed, or when probes show its new leader."""
+    if order.predates_failover(after):
+        return LOST_IN_FAILOVER
+    if after.under_way(MoveLeader):
+        return None
+    state = assess(after, now)
+    leader = next((m.name for m in after.record.members if m.id == state.leader), "")
+    transferred_at = after.handover.done_at
+    if transferred_at is None:
+        still_leads = f"{leader} is still the leader: " if leader else ""
+        return failed(f"{still_leads}etcd did not transfer leadership")
+    probed_since = all(after.view(name).latest_at > transferred_at for name in state.agreeing)
+    return succeeded(f"{leader} is now the leader") if leader and probed_since else None

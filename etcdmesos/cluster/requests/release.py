@@ -1,4 +1,8 @@
-"""TODO."""
+"""The command `release`, which deletes the data that is kept of former members.
+
+That data may have writes that the cluster lacks.  It belongs either to a leftover, which is a
+member that the cluster has left behind, or to a member of a lost cluster.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,13 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.events import ReleaseAsked
@@ -19,27 +29,30 @@ from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
 from etcdmesos.statemachine.context import event_of
 
 
-def release_blocker(model: Model, names: Collection[str]) -> str:
-    """Why the data of `names` can't be released; "" if it can."""
+def release_blocker(model: Model, names: Collection[str]) -> Reason | None:
+    """Return why the data of the former members `names` cannot be released, or None."""
     kept = kept_data_hosts(model)
-    known = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
+    hint = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
     if not names:
-        return f"name the former members to release: {known}"
+        return refusal(f"name the former members to release: {hint}")
     for name in names:
         if name not in kept:
-            what = "is a member" if model.record.member(name) else "has no data to release"
-            return f"{name:.80} {what}: {known}"
-    return ""
+            problem = "is a member" if model.record.member(name) else "has no data to release"
+            return refusal(f"{name:.80} {problem}: {hint}")
+    return None
 
 
 def take_release(context: Context) -> Context:
-    """Save that the operator accepts the loss of this data, so that the gate lets it go."""
-    names, record = event_of(context, ReleaseAsked).members, context.model.record
-    if objection := request_blocker(context) or release_blocker(context.model, names):
-        return refused(context, objection)
+    """Save that the operator accepts the loss of this data, so that the gate allows deleting it."""
+    model = context.model
+    record = model.record
+    names = event_of(context, ReleaseAsked).members
+    if blocker := request_blocker(model) or release_blocker(model, names):
+        return refused(context, blocker)
     context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
-        context = context if leftover.released else leave_volumes(context, [leftover.member])
+        if not leftover.released:
+            context = leave_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     context = give_up_volumes(context, names).update_record(
         lost_members=tuple(
@@ -51,13 +64,15 @@ def take_release(context: Context) -> Context:
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
-    """What the release of `names` would delete."""
-    if refused := release_blocker(model, names):
-        return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
-    return {"refused": "", "lines": [x for name in names for x in _deletion(model, name, now)]}
+    """Describe what releasing the former members `names` would delete."""
+    if blocker := release_blocker(model, names):
+        return refused_dry_run(blocker)
+    lines = [line for name in names for line in _describe_deletion(model, name, now)]
+    return {"refused": "", "lines": lines}
 
 
-def _deletion(model: Model, name: str, now: float) -> Iterator[str]:
+def _describe_deletion(model: Model, name: str, now: float) -> Iterator[str]:
+    """Yield lines about the data of the former member `name`, and the writes that would be lost."""
     leftover = model.record.leftover(name)
     if leftover is None or not leftover.released:
         yield f"{describe_kept_data(model, name, now)}, and would be deleted now"

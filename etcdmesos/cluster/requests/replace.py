@@ -1,26 +1,38 @@
-"""TODO."""
+"""The command `replace`, which adds a new member and then removes the named one."""
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.replies import accepted, member_blocker, refused, request_blocker
+from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_OPERATOR
 from etcdmesos.statemachine.context import event_of
 
 
 def take_replace(context: Context) -> Context:
-    """Record that another member is to take the place of this one, or that it stays."""
-    event, record = event_of(context, e.ReplaceAsked), context.model.record
-    if objection := request_blocker(context) or record.unknown(event.member):
-        return refused(context, objection)
-    member = record.member(event.member)
+    """Mark the named member for replacement, or with `undo` remove that mark."""
+    model = context.model
+    event = event_of(context, e.ReplaceAsked)
+    if blocker := request_blocker(model) or member_blocker(model, event.member):
+        return refused(context, blocker)
+    member = model.record.member(event.member)
     assert member is not None
-    leaving, said = ("", "will not be replaced") if event.undo else (BY_OPERATOR, REPLACING)
-    context = context.update_member(evolve(member, leaving=leaving))
-    return accepted(context, f"{member.name} {said}")
+    if event.undo:
+        context = context.update_member(evolve(member, leaving=""))
+        return accepted(context, f"{member.name} will not be replaced")
+    context = context.update_member(evolve(member, leaving=BY_OPERATOR))
+    return accepted(context, f"{member.name} will be removed once its replacement has joined")
 
 
-REPLACING = "will be removed once its replacement has joined"
+def replace_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the member has been removed, or its replacement was cancelled."""
+    name = order.arguments["member"]
+    member = after.record.member(name)
+    if member is None:
+        return succeeded(f"{name} has been replaced") if has_settled(after, now) else None
+    if not member.leaving:
+        return failed(f"{name} stays in the cluster: the replacement was cancelled")
+    return None

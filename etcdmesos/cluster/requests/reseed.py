@@ -1,4 +1,8 @@
-"""TODO."""
+"""The command `reseed`, which starts a new cluster from a surviving member, the seed.
+
+The request is refused unless quorum is lost.  With it, the operator confirms only that the
+unreachable members are not serving.
+"""
 
 from __future__ import annotations
 
@@ -21,125 +25,140 @@ from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, qu
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import held_names, seed_of
 from etcdmesos.cluster.queries.revisions import highest_revision, raises_revisions
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Code, Reason, refusal, sentence
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
 from etcdmesos.cluster.reseed.stages import begin, overdue
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed
-from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.events import ReseedAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.status.reseed import of_a_reseeding
+from etcdmesos.cluster.status.why import reasons
 from etcdmesos.statemachine.context import event_of
+
+BY_REQUEST = "the operator requested it"
+"""The reason that the record gives for such a reseed."""
+
+
+def reseed_request_blocker(model: Model, now: float, seed_name: str) -> Reason | None:
+    """Return why the cluster cannot be reseeded from `seed_name`, or None.  "" means any member."""
+    if blocker := phase_blocker(model.phase, ReseedAsked):
+        return blocker
+    if seed_name and (blocker := _seed_blocker(model, seed_name)):
+        return blocker
+    if blocker := gate.blocker(model, BeginReseed(by_operator=True), now):
+        return blocker
+    seed = seed_of(model.record)
+    if seed is not None and not overdue(model, seed, now):
+        waiting = Reason(Code.WAITING_FOR_SEED, member=seed.name)
+        return refusal(f"a reseed is in progress: {waiting}")
+    return None
+
+
+def _seed_blocker(model: Model, name: str) -> Reason | None:
+    """Return why the member `name` cannot be the seed, or None."""
+    member = model.record.member(name)
+    if member is None:
+        return refusal(f"there is no member {name}")
+    if model.ended(member):
+        return refusal(f"{name} is known to be dead")
+    return None if member in reachable_members(model) else refusal(f"{name} is unreachable")
 
 
 def take_reseed(context: Context) -> Context:
-    """Start a reseed, or continue the one in progress with the operator's confirmation.
-
-    The operator confirms only that unreachable members are not serving.  The request is refused
-    unless quorum is lost.
-    """
-    member, model = event_of(context, e.ReseedAsked).member, context.model
-    if objection := request_blocker(context) or reseed_request_blocker(model, context.now, member):
-        return refused(context, objection)
-    said = f"reseeding from {member or 'the best survivor'}: see etcd-mesos-ctl status for progress"
+    """Start a reseed, or continue the one in progress with the operator's confirmation."""
+    model = context.model
+    name = event_of(context, ReseedAsked).member
+    if blocker := request_blocker(model) or reseed_request_blocker(model, context.now, name):
+        return refused(context, blocker)
+    answer = f"reseeding from {name or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
     if reseed is None or reseed.stage is ReseedStage.RELEASING:
-        begun = begin(context, ORDERED, unproven=True, by_operator=True, member=member)
-        return accepted(begun, said)
+        context = begin(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
+        return accepted(context, answer)
     if reseed.stage is ReseedStage.SEEDING:
         context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
-    return accepted(decide(RESEED, context, Ordered(why=ORDERED, member=member)), said)
+    return accepted(decide(RESEED, context, Ordered(why=BY_REQUEST, member=name)), answer)
 
 
-ORDERED = "the operator requested it"
-
-
-def reseed_request_blocker(model: Model, now: float, member: str) -> str:
-    """Why the operator can't have the cluster reseeded; "" when he can."""
-    if refused := phase_blocker(model.phase, ReseedAsked):
-        return refused
-    if member and (objection := _no_seed(model, member)):
-        return objection
-    if (blocked := gate.blocker(model, BeginReseed(by_operator=True), now)) is not None:
-        return str(blocked)
-    seed = seed_of(model.record)
-    if seed is not None and not overdue(model, seed, now):
-        return f"a reseed is in progress: {Reason(Code.WAITING_FOR_SEED, member=seed.name)}"
-    return ""
-
-
-def _no_seed(model: Model, name: str) -> str:
-    """Why the member of that name can't be the seed; "" when it may."""
-    member = model.record.member(name)
-    if member is None:
-        return f"there is no member {name}"
-    if model.ended(member):
-        return f"{name} is known to be dead"
-    return "" if member in reachable_members(model) else f"{name} is unreachable"
+def reseed_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the record lists a new reseed, or no reseed is in progress any more."""
+    reseeds = after.record.reseeds
+    if order.has_completed(before, before.record.reseeds, reseeds):
+        return succeeded(of_a_reseeding(reseeds[-1]))
+    if after.record.reseed is not None:
+        return None
+    return failed(f"the reseed was abandoned: {sentence(reasons(after, now))}")
 
 
 def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, Any]:
-    """What a reseed with `member` as the seed ("": the best one) would do now.
+    """Describe what a reseed from `member` would do now.  By default, the best survivor is used.
 
-    `lines` is for people; nothing is changed by asking.
+    The result includes the calculation of whether the old cluster could keep serving.
     """
-    record = model.record
-    possible, ended, stopped = configurations(record), dead_names(model), held_names(model)
-    reach = frozenset(m.name for m in _reachable(model, now))
-    safe = quorum_impossible(possible, ended, stopped | reach)
-    others = [] if safe else list(may_still_serve(possible, ended, stopped | reach))
-    refused = reseed_request_blocker(model, now, member)
+    possible_voters = configurations(model.record)
+    dead = dead_names(model)
+    stoppable = frozenset(survivor.name for survivor in _stoppable_members(model, now))
+    stopped = held_names(model) | stoppable
+    safe = quorum_impossible(possible_voters, dead, stopped)
+    may_serve = [] if safe else list(may_still_serve(possible_voters, dead, stopped))
     calculation = {
         "quorum_gone": quorum_gone(model, now),
-        "known_dead": sorted(ended),
-        "in_reach": sorted(reach),
-        "may_serve": others,
+        "known_dead": sorted(dead),
+        "in_reach": sorted(stoppable),
+        "may_serve": may_serve,
         "proven_once_held": safe,
         "highest_revision": highest_revision(model),
-        "refused": refused,
     }
-    return {
-        **calculation,
-        "lines": [
-            *_calculated(model, now, others),
-            *_steps_of_a_reseed(model, now, member, refused),
-        ],
-    }
+    lines = _describe_cluster(model, now, may_serve)
+    if blocker := reseed_request_blocker(model, now, member):
+        return {**calculation, **refused_dry_run(blocker, *lines)}
+    return {**calculation, "refused": "", "lines": [*lines, *_describe_steps(model, now, member)]}
 
 
-def _reachable(model: Model, now: float) -> list[Member]:
-    """The members whose executors would answer.  Mesos reports a lost machine only after a
-    while."""
+def _stoppable_members(model: Model, now: float) -> list[Member]:
+    """Return the members whose executors would respond to a command to stop etcd.
+
+    Mesos takes a while to report a lost machine, so a member that it calls reachable may not be.
+    """
     return [member for member in reachable_members(model) if not unreported(model, member, now)]
 
 
-def _calculated(model: Model, now: float, others: list[str]) -> list[str]:
+def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[str]:
+    """Describe each member, the quorum, and the risk from the members that `may_serve`."""
     lines = []
     for member in model.record.members:
-        latest = model.view(member.name).latest
-        seen = (
-            f"; last seen at revision {latest.revision}, index {latest.commit_index}"
-            if latest
-            else ""
-        )
-        how = _condition(model, member, now)
-        lines.append(f"{member.name} on {member.hostname} ({member.role.value}) {how}{seen}")
-    sizes = sorted({len(one) for one in configurations(model.record)})
+        line = f"{member.name} on {member.hostname} ({member.role.value}) "
+        line += _describe_health(model, member, now)
+        if latest := model.view(member.name).latest:
+            line += f"; last seen at revision {latest.revision}, index {latest.commit_index}"
+        lines.append(line)
+    sizes = sorted({len(voters) for voters in configurations(model.record)})
     lines.append(f"voters: {' or '.join(map(str, sizes))}")
-    if others:
-        lines.append(f"a second cluster could serve: {', '.join(others)} cannot be stopped")
+    if may_serve:
+        lines.append(f"a second cluster could serve: {', '.join(may_serve)} cannot be stopped")
     else:
         lines.append("no second cluster can serve once the reachable members are stopped")
-    gone = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
-    gone = "is lost" if quorum_gone(model, now) else gone
-    lines.append(f"quorum {gone}; the highest revision seen is {highest_revision(model)}")
+    if quorum_gone(model, now):
+        quorum = "is lost"
+    else:
+        quorum = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
+    lines.append(f"quorum {quorum}; the highest revision seen is {highest_revision(model)}")
     return lines
 
 
-def _condition(model: Model, member: Member, now: float) -> str:
+def _describe_health(model: Model, member: Member, now: float) -> str:
+    """Describe whether `member` is alive and reachable, in words that follow its name."""
     silence = f"has been silent for {silent_for(model, member, now):.0f} s"
     if model.ended(member):
         return "is dead"
@@ -148,57 +167,63 @@ def _condition(model: Model, member: Member, now: float) -> str:
     if member not in reachable_members(model):
         lost = is_unreachable(model, member)
         return "is unreachable, and may still serve" if lost else "has not been reported by Mesos"
-    last = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
+    note = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
     if silent_for(model, member, now):
-        return f"{silence}, but its executor is reachable{last}"
-    return f"is reachable, and its etcd would be stopped{last}"
+        return f"{silence}, but its executor is reachable{note}"
+    return f"is reachable, and its etcd would be stopped{note}"
 
 
-def _steps_of_a_reseed(model: Model, now: float, member: str, refused: str) -> list[str]:
-    if refused:
-        return [f"nothing would be done: {refused}"]
-    seed = member or "the member with the highest commit index"
-    backup = None if member else newest_backup(model)
-    shown = max((of_member(model, one).revision for one in reachable_members(model)), default=0)
-    source = f"backup {backup.name}" if backup and backup.revision > shown else "its snapshot"
-    warned = [f"warning: {_warning(model, learners)}"] if (learners := only_learners(model)) else []
-    as_they_are = "with the snapshot's revisions, so clients may see them go back"
-    raised = "with raised revisions" if raises_revisions(model) else as_they_are
-    names = ", ".join(one.name for one in _reachable(model, now))
+def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
+    """Describe the steps of a reseed from `seed_name`, or from the best survivor if it is ""."""
+    seed = seed_name or "the member with the highest commit index"
+    backup = None if seed_name else newest_backup(model)
+    revisions = [of_member(model, member).revision for member in reachable_members(model)]
+    source = "its snapshot"
+    if backup and backup.revision > max(revisions, default=0):
+        source = f"backup {backup.name}"
+    if raises_revisions(model):
+        numbering = "with raised revisions"
+    else:
+        numbering = "with the snapshot's revisions, so clients may see them go back"
+    learners = only_learners(model)
+    warnings = [f"warning: {_learner_warning(model, learners)}"] if learners else []
+    stoppable = ", ".join(member.name for member in _stoppable_members(model, now))
     return [
-        *warned,
+        *warnings,
         "1. every member that answers saves a snapshot",
-        f"2. etcd is stopped on {names}, and the data is kept",
+        f"2. etcd is stopped on {stoppable}, and the data is kept",
         "3. if the best survivor saved no snapshot, one is made from a copy of its data",
-        f"4. {seed} sets its data aside and restores {source} as a new cluster, {raised}",
+        f"4. {seed} sets its data aside and restores {source} as a new cluster, {numbering}",
         "5. once the new cluster commits writes, the other members are stopped",
         "6. new members join it as learners",
-        *_of_the_change_log(model, member),
+        *_describe_change_log(model, seed_name),
     ]
 
 
-def _of_the_change_log(model: Model, name: str) -> list[str]:
-    """What the change log would add, as far as that is known without reading it."""
+def _describe_change_log(model: Model, seed_name: str) -> list[str]:
+    """Describe what the change log would add to the seed's data, without reading the log."""
     if not model.settings.change_log:
         return []
-    seeds = [
-        one for one in reachable_members(model) if one.name == name or not (name or one.corrupt)
-    ]
-    if name and any(one.corrupt for one in seeds):
-        return [f"the change log is not used, because {name} is corrupt"]
-    has, end = max((of_member(model, one).revision for one in seeds), default=0), log_end(model)
-    if not has or end <= has:
+    if seed_name:
+        candidates = [member for member in reachable_members(model) if member.name == seed_name]
+    else:
+        candidates = [member for member in reachable_members(model) if not member.corrupt]
+    if any(member.corrupt for member in candidates):
+        return [f"the change log is not used, because {seed_name} is corrupt"]
+    seed_revision = max((of_member(model, member).revision for member in candidates), default=0)
+    log_revision = log_end(model)
+    if not seed_revision or log_revision <= seed_revision:
         return ["before step 4, any newer revisions in the change log are added to the snapshot"]
-    seen = f"{name or 'the best survivor'} was last seen at revision {has}"
-    recovered = f"before step 4, up to {end - has} revisions are recovered from it"
-    return [f"{seen}, and the change log has revision {end}: {recovered}"]
+    seen = f"{seed_name or 'the best survivor'} was last seen at revision {seed_revision}"
+    gain = f"before step 4, up to {log_revision - seed_revision} revisions are recovered from it"
+    return [f"{seen}, and the change log has revision {log_revision}: {gain}"]
 
 
-def _warning(model: Model, learners: tuple[Member, ...]) -> str:
-    """What the operator should know before a learner becomes the new cluster."""
-    shown = [latest.revision for m in learners if (latest := model.view(m.name).latest)]
-    has = f" (it is at revision {max(shown)})" if shown else ""
+def _learner_warning(model: Model, learners: tuple[Member, ...]) -> str:
+    """Return the warning for a reseed whose only survivors are `learners`, which may lack data."""
+    revisions = [latest.revision for m in learners if (latest := model.view(m.name).latest)]
+    revision = f" (it is at revision {max(revisions)})" if revisions else ""
     return (
-        f"{only_learners_reason(learners)}{has}; the voters' data is still in their "
+        f"{only_learners_reason(learners)}{revision}; the voters' data is still in their "
         "sandboxes, and can be restored, like a backup, once this member has stopped"
     )

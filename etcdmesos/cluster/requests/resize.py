@@ -1,31 +1,49 @@
-"""TODO."""
+"""The command `resize`, which changes the number of members."""
 
 from __future__ import annotations
 
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.state.settings import LARGEST
 from etcdmesos.statemachine.context import event_of
 
 
-def resize_blocker(size: int) -> str:
-    """Why the cluster can't be resized to `size`; "" when it can be."""
+def resize_blocker(size: int) -> Reason | None:
+    """Return why a cluster cannot have `size` members, or None."""
     if not 1 <= size <= LARGEST:
-        return f"a cluster must have 1 to {LARGEST} members, not {size}"
-    return ""
+        return refusal(f"a cluster must have 1 to {LARGEST} members, not {size}")
+    return None
 
 
 def take_resize(context: Context) -> Context:
-    """Record the target size."""
-    wanted, record = event_of(context, e.ResizeAsked).size, context.model.record
-    if objection := request_blocker(context) or resize_blocker(wanted):
-        return refused(context, objection)
-    if wanted == record.target_size:
-        complete = [member.step for member in record.members] == [Step.VOTER] * wanted
-        how = "already has" if complete else "is already being resized to"
-        return accepted(context, f"nothing to do: the cluster {how} {wanted} members")
-    how = "adding" if wanted > record.target_size else "removing"
-    said = f"{how} members one by one, until there are {wanted}"
-    return accepted(context.update_record(target_size=wanted), said)
+    """Save the new target size.  The planners then add or remove members."""
+    model = context.model
+    size = event_of(context, e.ResizeAsked).size
+    if blocker := request_blocker(model) or resize_blocker(size):
+        return refused(context, blocker)
+    if size == model.record.target_size:
+        state = "already has" if _has_target_size(model) else "is already being resized to"
+        return accepted(context, f"nothing to do: the cluster {state} {size} members")
+    change = "adding" if size > model.record.target_size else "removing"
+    answer = f"{change} members one by one, until there are {size}"
+    return accepted(context.update_record(target_size=size), answer)
+
+
+def resize_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the cluster has the requested size, or another size is requested."""
+    size = after.record.target_size
+    if str(size) != order.arguments["size"]:
+        return failed(f"a later resize changed the size to {size} members")
+    done = _has_target_size(after) and has_settled(after, now)
+    return succeeded(f"there are {size} members") if done else None
+
+
+def _has_target_size(model: Model) -> bool:
+    """Return whether the cluster has its target size, with no member joining or being removed."""
+    members = model.record.members
+    all_voters = all(member.step is Step.VOTER for member in members)
+    return all_voters and len(members) == model.record.target_size

@@ -1,4 +1,4 @@
-"""TODO."""
+"""The command `restart`, which restarts one member with its data."""
 
 from __future__ import annotations
 
@@ -7,26 +7,53 @@ from attrs import evolve
 from etcdmesos.cluster.membership.expiry import allow_interruption, certificate_blocker
 from etcdmesos.cluster.membership.planned_restart import planned_restart_blocker
 from etcdmesos.cluster.queries.expiry import expired_voters
-from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.reason import Reason
+from etcdmesos.cluster.replies import accepted, member_blocker, refused, request_blocker
+from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_OPERATOR
+from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.context import event_of
 
 
+def restart_request_blocker(model: Model, now: float, name: str) -> Reason | None:
+    """Return why the member `name` cannot be restarted, or None."""
+    member = model.record.member(name)
+    if member is None:
+        return member_blocker(model, name)
+    if blocker := certificate_blocker(model, now):
+        return blocker
+    if member in expired_voters(model, now):
+        return None  # The recovery from expired certificates has its own rules.
+    return planned_restart_blocker(model.record, member)
+
+
 def take_restart(context: Context) -> Context:
-    """Record that this member is to be restarted in a new task."""
-    name, record = event_of(context, e.RestartAsked).member, context.model.record
-    if objection := request_blocker(context) or record.unknown(name):
-        return refused(context, objection)
-    member = record.member(name)
+    """Mark the named member for a restart in a new task."""
+    model = context.model
+    name = event_of(context, e.RestartAsked).member
+    if blocker := request_blocker(model) or restart_request_blocker(model, context.now, name):
+        return refused(context, blocker)
+    member = model.record.member(name)
     assert member is not None
-    if (blocker := certificate_blocker(context.model, context.now)) is not None:
-        return refused(context, str(blocker))
-    if member in expired_voters(context.model, context.now):
+    if member in expired_voters(model, context.now):
         context = allow_interruption(context, member)
         return accepted(context, f"{name} has expired certificates, and is being recovered")
-    if blocker := planned_restart_blocker(record, member):
-        return refused(context, blocker)
     context = context.update_member(evolve(member, renewal=BY_OPERATOR))
     return accepted(context, f"{name} will be restarted with its data once all members are serving")
+
+
+def restart_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the member serves in its new task, or has been removed."""
+    name = order.arguments["member"]
+    member = after.record.member(name)
+    if member is None:
+        return failed(f"{name} is no longer a member: it is being replaced")
+    if member.renewal or member in expired_voters(after, now):
+        return None  # It is still in its old task.
+    status = after.tasks.get(member.tasks[-1].id) if member.tasks else None
+    running = status is not None and status.state is TaskState.RUNNING
+    done = running and name in assess(after, now).agreeing and has_settled(after, now)
+    return succeeded(f"{name} is serving again") if done else None

@@ -1,6 +1,7 @@
-"""What a reseed or a restore would do now if the operator asked for it, and why it is refused.
+"""The command `restore`, which replaces all data of the cluster with a backup.
 
-Pure; nothing is changed, and nothing read, by asking.
+Normally the cluster is lost: all its members are dead.  With `over_living` it is still running, and
+the restore is called a rollback.  A rollback first takes an undo backup of the current data.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE, NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.member_choice import chosen
-from etcdmesos.cluster.backups.undo import repeat_warning
+from etcdmesos.cluster.backups.undo import repeat_note, repeat_warning
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
@@ -28,7 +29,15 @@ from etcdmesos.cluster.queries.revisions import (
     raises_revisions,
     revision_of,
 )
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import LOST_IN_FAILOVER, Order, Result, failed, succeeded
 from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.permission import (
     known_backup,
@@ -39,16 +48,15 @@ from etcdmesos.cluster.restore.permission import (
 from etcdmesos.cluster.restore.rollback import external_members_blocker
 from etcdmesos.cluster.restore.starting import begin
 from etcdmesos.cluster.restore.users import users_warning
-from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member, Origin
-from etcdmesos.cluster.status.restore import to_copy
+from etcdmesos.cluster.state.record import Origin
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.status.restore import of_a_restore, to_copy
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
-
-# A restore
 
 _WITH_LEASED = (
     "locks and other leased keys are restored too, so a former leader of an application can take "
@@ -58,6 +66,124 @@ _WITHOUT_LEASED = (
     "leases and their keys are left out, so applications lose their locks and elect their leaders "
     "again"
 )
+_ROLLBACK_STEPS = (
+    "1. the backup is checked",
+    "2. an undo backup is taken: the result shows the command that undoes this",
+    "3. all members are stopped, and keep their data; clients cannot connect until step 5",
+    "4. one of them restores the backup as a new cluster, with raised revisions",
+    "5. once it serves, the other members are replaced with new ones",
+    "if the backup cannot be restored, all members restart with their data",
+)
+
+
+def restore_request_blocker(model: Model) -> Reason | None:
+    """Return why the operator cannot restore a lost or new cluster now, or None."""
+    if blocker := phase_blocker(model.phase, RestoreAsked):
+        return blocker
+    expects_restore = model.record.origin is Origin.BACKUP or model.record.unended_backups
+    if model.phase == "bootstrapping" and not expects_restore:
+        return refusal(
+            "not now: a new cluster is being started; to start it from a backup, use -restore-from"
+        )
+    return restore_blocker(model)
+
+
+def rollback_blocker(model: Model, now: float) -> Reason | None:
+    """Return why the operator cannot roll the running cluster back now, or None."""
+    if blocker := (
+        phase_blocker(model.phase, RestoreAsked, "over_living")
+        or restore_blocker(model)
+        or external_members_blocker(model)
+    ):
+        return blocker
+    if not raises_revisions(model):
+        return refusal(
+            "the restore tool cannot bump revisions, so clients would not notice the restore: use "
+            "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
+        )
+    if model.settings.backups is None:
+        return refusal("an undo backup is required first: start the scheduler with -backup-url")
+    if chosen(model, assess(model, now), now) is None:
+        return refusal("an undo backup is required first, but no member can give a backup now")
+    own_executor = program_versions(model.settings.artifacts)["executor"]
+    if any(member.given.get("executor") != own_executor for member in model.record.members):
+        return refusal(
+            "members run a different executor version, which may not support this restore: run "
+            "etcd-mesos-ctl rollout start first"
+        )
+    return None
+
+
+def take_restore_asked(context: Context) -> Context:
+    """Begin to restore a lost cluster from the backup that the operator names."""
+    model = context.model
+    if blocker := request_blocker(model) or restore_request_blocker(model):
+        return refused(context, blocker)
+    source = _requested_source(context)
+    if isinstance(source, Reason):
+        return refused(context, source)
+    older = _allows_older_backup(context)
+    begun = begin(context, source, "the operator requested it", older=older, by_operator=True)
+    if model.phase == "lost" and not all_ended(model):
+        # A task is looking for missing data, and starts etcd if it finds any.  Defer the restore
+        # until that is known.
+        begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
+    return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
+
+
+def take_rollback_asked(context: Context) -> Context:
+    """Begin to prepare the rollback of a running cluster to the backup that the operator names."""
+    model = context.model
+    if blocker := request_blocker(model) or rollback_blocker(model, context.now):
+        return refused(context, blocker)
+    if (current := model.restore_prepared()) is not None:
+        busy = refusal(f"the cluster is already being rolled back to {current.source}")
+        return refused(context, busy)
+    source = _requested_source(context)
+    if isinstance(source, Reason):
+        return refused(context, source)
+    answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
+    if source.newest and source.at is None and model.settings.change_log:
+        answer += f"; {SNAPSHOT_ALONE}"
+    return accepted(rollback.begin(context, source, older=_allows_older_backup(context)), answer)
+
+
+def _requested_source(context: Context) -> Source | Reason:
+    """Return the backup and the moment that the request names, or why they cannot be restored."""
+    model = context.model
+    event = event_of(context, RestoreAsked)
+    try:
+        source = source_of(model, event.source)
+        source = evolve(source, at=event.at, without_leased=event.without_leased)
+    except BadUsage as error:
+        return refusal(str(error))
+    return source_blocker(model, source) or moment_blocker(model, source, context.now) or source
+
+
+def _allows_older_backup(context: Context) -> bool:
+    """Return whether an older backup may be restored if the newest one is damaged."""
+    return event_of(context, RestoreAsked).older or context.model.settings.restore.older
+
+
+def restore_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
+    """End the order when the record lists a new restore, or no restore is in progress any more."""
+    record = after.record
+    if order.has_completed(before, before.record.restores, record.restores):
+        restored = record.restores[-1]
+        return succeeded(of_a_restore(restored) + repeat_note(record.restores, restored))
+    preparing = after.restore_prepared() is not None or record.deferred_restore is not None
+    if preparing or in_progress(after, Operation.RESTORE, now):
+        return None
+    is_rollback = "over_living" in order.arguments
+    if is_rollback and after.rollback is None and order.predates_failover(after):
+        return LOST_IN_FAILOVER
+    attempt = after.rollback if is_rollback and after.rollback else record.restore
+    if attempt is not None and attempt.failure:
+        return failed(f"the restore failed: {attempt.failure}")
+    # A rollback that has stopped the members continues as a reseed, which stores why it gave up.
+    reseed = before.record.reseed
+    why = f" ({reseed.why})" if reseed and reseed.stage is ReseedStage.RELEASING else ""
+    return failed(f"the restore was abandoned{why}; the cluster is {after.phase}")
 
 
 def dry_run_of_restore(
@@ -69,62 +195,67 @@ def dry_run_of_restore(
     at: Moment | None = None,
     without_leased: bool = False,
 ) -> dict[str, Any]:
-    """What a restore from what `text` names would do; `lines` is for people."""
-    refused, steps = restore_request_blocker(model), _steps_of_a_restore(model)
-    living = over_living and bool(phase_blocker(model.phase, RestoreAsked))
-    if living:
-        refused, steps = rollback_blocker(model, now), _steps_of_rollback()
-    if living or without_leased:
+    """Describe what a restore would do now, without reading the backup target.
+
+    `text` is the source as the operator typed it.
+    """
+    is_rollback = over_living and phase_blocker(model.phase, RestoreAsked) is not None
+    if is_rollback:
+        blocker = rollback_blocker(model, now)
+        steps = list(_ROLLBACK_STEPS)
+    else:
+        blocker = restore_request_blocker(model)
+        steps = _restore_steps(model)
+    if is_rollback or without_leased:
         steps.append(_WITHOUT_LEASED if without_leased else _WITH_LEASED)
     try:
         source = evolve(source_of(model, text), at=at)
-        # Which backup leads to a moment is decided at the target.
-        known = source.name or at in (None, END)
-        backup = known_backup(model, source, living=living and at is None) if known else None
+        backup = None
+        # Only the backup target can tell which backup leads to a moment.
+        if source.name or at in (None, END):
+            backup = known_backup(model, source, living=is_rollback and at is None)
     except (BadUsage, NoSuchBackup, Unsound) as error:
-        refused = refused or str(error)
-        return {"refused": refused, "backup": None, "lines": [_nothing(refused)]}
-    refused = refused or str(
-        source_blocker(model, source) or moment_blocker(model, source, now) or ""
-    )
-    found = _of_the_source(model, source, backup, living=living)
+        return {**refused_dry_run(blocker or refusal(str(error))), "backup": None}
+    blocker = blocker or source_blocker(model, source) or moment_blocker(model, source, now)
     if warning := users_warning(model, source, backup):
         steps.append(warning)
-    lines = [*found, *([_nothing(refused)] if refused else steps)]
-    name = backup.name if backup else None
-    told = {"refused": refused, "backup": name, "over_living": living, "lines": lines}
-    repeat = repeat_warning(model.record.restores, source, backup)
-    return {**told, "lines": [*lines, repeat], "already_restored": repeat} if repeat else told
+    lines = _describe_source(model, source, backup, is_rollback=is_rollback)
+    result: dict[str, Any] = {"refused": "", "lines": [*lines, *steps]}
+    if blocker:
+        result = refused_dry_run(blocker, *lines)
+    result.update(backup=backup.name if backup else None, over_living=is_rollback)
+    if repeat := repeat_warning(model.record.restores, source, backup):
+        result.update(lines=[*result["lines"], repeat], already_restored=repeat)
+    return result
 
 
-def _of_the_source(
-    model: Model, source: Source, backup: Manifest | None, *, living: bool
+def _describe_source(
+    model: Model, source: Source, backup: Manifest | None, *, is_rollback: bool
 ) -> list[str]:
+    """Describe the data that `source` would restore.  `backup` is its backup, if that is known."""
     if source.path:
         return [f"{source.path}, on this scheduler's host, is checked when it is restored"]
     if source.folder or (backup is None and source.at in (None, END)):
         return [f"{source} is checked when it is restored"]
     if source.at not in (None, END) or backup is None:
         return [f"the moment is {source.at}; {described(restorable(model))}"]
-    with_log = source.at == END or (source.newest and not living)
-    ours = (one for one in restorable(model) if one.cluster_id == backup.cluster_id)
-    log = next((one for one in ours if one.first <= backup.revision < one.last), None)
+    logs = (log for log in restorable(model) if log.cluster_id == backup.cluster_id)
+    log = next((log for log in logs if log.first <= backup.revision < log.last), None)
     if log is None:
-        return _of_the_backup(model, backup, backup.revision)
-    if with_log:
+        return _describe_backup(model, backup, backup.revision)
+    uses_log = source.at == END or (source.newest and not is_rollback)
+    if uses_log:
         extended = f"the change log extends it to revision {log.last}, as of {iso(log.until)}"
-        return _of_the_backup(model, backup, log.last, extended)
+        return _describe_backup(model, backup, log.last, extended)
     unused = SNAPSHOT_ALONE if source.newest else f"-at=end would extend it to revision {log.last}"
-    return _of_the_backup(model, backup, backup.revision, unused)
+    return _describe_backup(model, backup, backup.revision, unused)
 
 
-def _nothing(refused: str) -> str:
-    return f"nothing would be done: {refused}"
-
-
-def _of_the_backup(model: Model, backup: Manifest, revision: int, *of_the_log: str) -> list[str]:
-    """`revision` is the one that would be restored."""
-    said = (
+def _describe_backup(
+    model: Model, backup: Manifest, restored_revision: int, *change_log_lines: str
+) -> list[str]:
+    """Describe `backup`, and the writes that a restore to `restored_revision` would lose."""
+    summary = (
         f"backup {backup.name} of {iso(backup.taken_at)}, revision {backup.revision}, "
         f"{backup.size} bytes, from {backup.member} with etcd {backup.etcd_version}"
         + (", taken without quorum" if backup.survivor else "")
@@ -132,130 +263,36 @@ def _of_the_backup(model: Model, backup: Manifest, revision: int, *of_the_log: s
     )
     highest = highest_revision(model)
     if not highest:
-        return [said, *of_the_log]
-    missing = _missing(model, backup, revision)
-    return [said, *of_the_log, f"the highest revision seen is {highest}: {missing}"]
+        return [summary, *change_log_lines]
+    loss = _describe_loss(model, backup, restored_revision)
+    return [summary, *change_log_lines, f"the highest revision seen is {highest}: {loss}"]
 
 
-def _missing(model: Model, backup: Manifest, revision: int) -> str:
-    """How much `backup` lacks of the lost cluster, as far as revisions can tell."""
+def _describe_loss(model: Model, backup: Manifest, restored_revision: int) -> str:
+    """Describe how many of the cluster's known revisions a restore of `backup` would lack."""
     if backup.cluster_id != model.record.cluster_id:
         return (
             "the backup is from another cluster, or from this one before a reseed or a restore; "
             "everything written since would be missing"
         )
-    shown = (revision_of(model, member) for member in model.record.members)
-    missing = max([published(model), *shown]) - revision
+    member_revisions = (revision_of(model, member) for member in model.record.members)
+    missing = max([published(model), *member_revisions]) - restored_revision
     if missing <= 0:
         return "no known write would be missing"
     return f"at least {missing} revisions would be missing"
 
 
-def _steps_of_rollback() -> list[str]:
-    return [
-        "1. the backup is checked",
-        "2. an undo backup is taken: the result shows the command that undoes this",
-        "3. all members are stopped, and keep their data; clients cannot connect until step 5",
-        "4. one of them restores the backup as a new cluster, with raised revisions",
-        "5. once it serves, the other members are replaced with new ones",
-        "if the backup cannot be restored, all members restart with their data",
-    ]
-
-
-def _steps_of_a_restore(model: Model) -> list[str]:
-    as_they_are = "the backup's revisions, so clients see some of them twice"
-    raised = "raised revisions" if raises_revisions(model) else as_they_are
+def _restore_steps(model: Model) -> list[str]:
+    """Describe the steps that restore a lost cluster."""
+    if raises_revisions(model):
+        numbering = "raised revisions"
+    else:
+        numbering = "the backup's revisions, so clients see some of them twice"
     return [
         "1. the backup is checked: its size, its SHA-256, and the hash that etcd wrote at its end",
         "2. one member is launched without data; it fetches the backup and checks all three again",
-        f"3. it restores the backup as a new cluster, with a new cluster ID and {raised}",
+        f"3. it restores the backup as a new cluster, with a new cluster ID and {numbering}",
         "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
         *map(str, to_copy(model.record.members)),
     ]
-
-
-def take_restore_asked(context: Context) -> Context:
-    """Restore a lost cluster from the backup that the operator names."""
-    if objection := request_blocker(context) or restore_request_blocker(context.model):
-        return refused(context, objection)
-    source, older = _asked_for(context)
-    if isinstance(source, str):
-        return refused(context, source)
-    begun = begin(context, source, "the operator requested it", older=older, by_operator=True)
-    if context.model.phase == "lost" and not all_ended(context.model):
-        # A task is looking for missing data, and starts etcd if it finds any.
-        begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
-    return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
-
-
-def take_rollback_asked(context: Context) -> Context:
-    """Prepare to set a living cluster back to the backup that the operator names."""
-    model = context.model
-    if objection := request_blocker(context) or rollback_blocker(model, context.now):
-        return refused(context, objection)
-    if (order := model.restore_prepared()) is not None:
-        return refused(context, f"the cluster is already being rolled back to {order.source}")
-    source, older = _asked_for(context)
-    if isinstance(source, str):
-        return refused(context, source)
-    said = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
-    if source.newest and source.at is None and model.settings.change_log:
-        said += f"; {SNAPSHOT_ALONE}"
-    return accepted(rollback.begin(context, source, older=older), said)
-
-
-def _asked_for(context: Context) -> tuple[Source | str, bool]:
-    """What the operator wants restored, or why it can't be; and whether an older one will do."""
-    event, model = event_of(context, e.RestoreAsked), context.model
-    older = event.older or model.settings.restore.older
-    try:
-        source = evolve(
-            source_of(model, event.source), at=event.at, without_leased=event.without_leased
-        )
-    except BadUsage as error:
-        return str(error), older
-    blocker = source_blocker(model, source) or moment_blocker(model, source, context.now)
-    return str(blocker or "") or source, older
-
-
-def restore_request_blocker(model: Model) -> str:
-    """Why the operator can't have a backup restored now; "" when he can."""
-    if refused := phase_blocker(model.phase, RestoreAsked):
-        return refused
-    expected = model.record.origin is Origin.BACKUP or model.record.unended_backups
-    if model.phase == "bootstrapping" and not expected:
-        return (
-            "not now: a new cluster is being started; to start it from a backup, use -restore-from"
-        )
-    return str(restore_blocker(model) or "")
-
-
-def rollback_blocker(model: Model, now: float) -> str:
-    """Why the operator can't have this living cluster set back now; "" when he can."""
-    if refusal := phase_blocker(model.phase, RestoreAsked, "over_living"):
-        return refusal
-    if (reason := restore_blocker(model)) is not None:
-        return str(reason)
-    if unstoppable := external_members_blocker(model):
-        return str(unstoppable)
-    if not raises_revisions(model):
-        return (
-            "the restore tool cannot bump revisions, so clients would not notice the restore: use "
-            "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
-        )
-    if model.settings.backups is None:
-        return "an undo backup is required first: start the scheduler with -backup-url"
-    if chosen(model, assess(model, now), now) is None:
-        return "an undo backup is required first, but no member can give a backup now"
-    if not all(_runs_our_executor(model, member) for member in model.record.members):
-        return (
-            "members run a different executor version, which may not support this restore: run "
-            "etcd-mesos-ctl rollout start first"
-        )
-    return ""
-
-
-def _runs_our_executor(model: Model, member: Member) -> bool:
-    ours = program_versions(model.settings.artifacts)["executor"]
-    return member.given.get("executor") == ours

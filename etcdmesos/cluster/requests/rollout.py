@@ -1,8 +1,7 @@
-"""The operator's requests: each is accepted or refused at once, in one line.
+"""The command `rollout`, which controls the update of members to the scheduler's flags.
 
-An accepted request is saved if it has to outlive this process; the plans carry it out.  A new
-kind of request needs an event (a subclass of OperatorAsked), transitions in the chart that say when
-it is allowed, with its action, and a row in `etcdmesos.adapters.admin.operations`.
+The preconditions that the planner also uses, `rollout_blocker` and `undo_blocker`, are in
+`cluster/rollout/`.
 """
 
 from __future__ import annotations
@@ -13,8 +12,15 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.membership.expiry import certificate_blocker
-from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.replies import accepted, phase_blocker, refused, request_blocker
+from etcdmesos.cluster.reason import Code, Reason, refusal
+from etcdmesos.cluster.replies import (
+    accepted,
+    phase_blocker,
+    refused,
+    refused_dry_run,
+    request_blocker,
+)
+from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
 from etcdmesos.cluster.rollout.running import (
     begin as begin_rollout,
 )
@@ -31,90 +37,122 @@ from etcdmesos.cluster.state.settings import RollingUpdate
 from etcdmesos.cluster.status.rollout import of_the_rollout
 from etcdmesos.statemachine.context import event_of
 
-# The operator's requests about a rollout: start, pause, resume, stop, undo.
-
-
 ACTIONS = ("start", "pause", "resume", "stop", "undo")
 
 
 def take_rollout(context: Context) -> Context:
     """Start, pause, resume, stop or undo the rollout."""
-    event, rollout = event_of(context, RolloutAsked), context.model.record.rollout
-    action = event.action
-    if objection := request_blocker(context):
-        return refused(context, objection)
-    if action not in ACTIONS:
-        return refused(context, f"'{action:.80}' must be one of {', '.join(ACTIONS)}")
-    if action == "start":
+    model = context.model
+    event = event_of(context, RolloutAsked)
+    if blocker := request_blocker(model):
+        return refused(context, blocker)
+    if event.action == "start":
         return _start(context, without_backup=event.without_backup)
-    if action == "undo":
+    if event.action == "undo":
         return _undo(context)
-    if rollout is None:
-        return refused(context, "there is no rollout")
-    if action == "stop" and context.model.settings.rolling_update is RollingUpdate.AUTO:
-        again = "-rolling-update=auto would restart the rollout: use rollout pause or rollout undo"
-        return refused(context, again)
-    if action == "stop":
+    if blocker := _control_blocker(model, event.action):
+        return refused(context, blocker)
+    if event.action == "stop":
         return accepted(end(context), "stopped the rollout; updated members are not rolled back")
-    if rollout.stopped:
-        return refused(
-            context,
-            "the rollout has stopped: run etcd-mesos-ctl rollout start to retry, or rollout undo",
+    assert model.record.rollout is not None
+    paused = event.action == "pause"
+    answer = "paused the rollout until you resume it" if paused else "resumed the rollout"
+    rollout = evolve(model.record.rollout, paused=paused)
+    return accepted(context.update_record(rollout=rollout), answer)
+
+
+def _control_blocker(model: Model, action: str) -> Reason | None:
+    """Return why `action` cannot pause, resume or stop the current rollout, or None."""
+    rollout = model.record.rollout
+    if action not in ACTIONS:
+        return refusal(f"'{action:.80}' must be one of {', '.join(ACTIONS)}")
+    if rollout is None:
+        return refusal("there is no rollout")
+    if action == "stop" and model.settings.rolling_update is RollingUpdate.AUTO:
+        return refusal(
+            "-rolling-update=auto would restart the rollout: use rollout pause or rollout undo"
         )
-    paused = action == "pause"
-    said = "paused the rollout until you resume it" if paused else "resumed the rollout"
-    return accepted(context.update_record(rollout=evolve(rollout, paused=paused)), said)
+    if action != "stop" and rollout.stopped:
+        return refusal(
+            "the rollout has stopped: run etcd-mesos-ctl rollout start to retry, or rollout undo"
+        )
+    return None
+
+
+def _start_blocker(model: Model, now: float, *, without_backup: bool) -> Reason | None:
+    """Return why `rollout start` can neither begin a rollout nor join the current one, or None."""
+    if blocker := certificate_blocker(model, now):
+        return blocker
+    rollout = model.record.rollout
+    if rollout is not None and not rollout.stopped:
+        if rollout.undone:
+            return refusal("the current rollout is being undone")
+        if rollout.paused:
+            return refusal("the rollout is paused: run etcd-mesos-ctl rollout resume to continue")
+        return None
+    if blocker := rollout_blocker(model):
+        return blocker
+    if model.backups.failures and not without_backup:
+        return refusal(
+            f"{trouble(model)}: fix the backups, or continue with rollout start -without-backup"
+        )
+    return None
 
 
 def _start(context: Context, *, without_backup: bool) -> Context:
-    model, rollout = context.model, context.model.record.rollout
-    if (blocker := certificate_blocker(model, context.now)) is not None:
-        return refused(context, str(blocker))
-    if rollout is not None and not rollout.stopped:
-        if rollout.undone:
-            return refused(context, "the current rollout is being undone")
-        if rollout.paused:
-            return refused(
-                context, "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
-            )
-        names = ", ".join(outdated(model))
-        if without_backup and not rollout.without_backup:
-            context = context.update_record(rollout=evolve(rollout, without_backup=True))
-            return accepted(context, f"continuing to update {names}, even if backups fail")
-        return accepted(context, f"already updating {names}")
-    if blocker := rollout_blocker(model):
+    """Begin a rollout, or join the one in progress."""
+    model = context.model
+    if blocker := _start_blocker(model, context.now, without_backup=without_backup):
         if blocker.code is Code.UP_TO_DATE:
             return accepted(end(context), f"nothing to do: {blocker}")
         return refused(context, blocker)
-    if model.backups.failures and not without_backup:
-        failed = trouble(model)
-        return refused(
-            context, f"{failed}: fix the backups, or continue with rollout start -without-backup"
-        )
     names = ", ".join(outdated(model))
-    begun = begin_rollout(context, without_backup=without_backup)
-    return accepted(begun, f"updating {names} one by one")
+    rollout = model.record.rollout
+    if rollout is None or rollout.stopped:
+        context = begin_rollout(context, without_backup=without_backup)
+        return accepted(context, f"updating {names} one by one")
+    if without_backup and not rollout.without_backup:
+        context = context.update_record(rollout=evolve(rollout, without_backup=True))
+        return accepted(context, f"continuing to update {names}, even if backups fail")
+    return accepted(context, f"already updating {names}")
 
 
 def _undo(context: Context) -> Context:
+    """Begin to give the members the launch config that they had before the rollout."""
     rollout = context.model.record.rollout
     if rollout is not None and rollout.undone and rollout.stopped in ("", UNDONE):
-        over = "has been undone" if rollout.stopped else "is already being undone"
-        return accepted(context, f"the rollout {over}")
-    if objection := undo_blocker(context.model):
-        return refused(context, objection)
+        state = "has been undone" if rollout.stopped else "is already being undone"
+        return accepted(context, f"the rollout {state}")
+    if blocker := undo_blocker(context.model):
+        return refused(context, blocker)
     context = take_back(context)
     names = ", ".join(outdated(context.model)) or "no member"
     return accepted(context, f"rolling back {names} one by one")
 
 
 def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
-    """Which members differ from the present flags, and how; nothing is changed by asking."""
-    under_way = model.record.rollout is not None and not model.record.rollout.stopped
+    """Describe which members differ from the scheduler's flags, and how."""
     lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated(model).items()]
     lines += [str(reason) for reason in of_the_rollout(model, now)]
-    refused = phase_blocker(model.phase, RolloutAsked) or str(rollout_blocker(model) or "")
-    refused = "a rollout is already in progress" if under_way else refused
-    if refused and not under_way:
-        lines.append(f"nothing would be done: {refused}")
-    return {"refused": refused, "lines": lines}
+    rollout = model.record.rollout
+    if rollout is not None and not rollout.stopped:
+        return {"refused": "a rollout is already in progress", "lines": lines}
+    if blocker := phase_blocker(model.phase, RolloutAsked) or rollout_blocker(model):
+        return refused_dry_run(blocker, *lines)
+    return {"refused": "", "lines": lines}
+
+
+def rollout_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
+    """End a `start`, `resume` or `undo` when the rollout is complete, undone or stopped."""
+    rollout = after.record.rollout
+    if rollout is not None and not rollout.stopped:
+        return None
+    if rollout is not None and rollout.stopped != UNDONE:
+        return failed(str(Reason(Code.ROLLOUT_STOPPED, said=rollout.stopped)))
+    if order.arguments["action"] == "undo":
+        if rollout is None:
+            return failed("an operator stopped the rollout before it was undone")
+        return succeeded("all members have been rolled back")
+    if rollout is not None or outdated(after):
+        return failed("an operator stopped the rollout: members still differ from the flags")
+    return succeeded("all members match the scheduler's flags")

@@ -1,47 +1,73 @@
-"""TODO."""
+"""The commands `uninstall` and `forget`, which end a cluster.
+
+Both take the cluster's name, as a safeguard against sending them to the wrong scheduler.
+"""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from etcdmesos.cluster.migration.members import uninstall_blocker
-from etcdmesos.cluster.replies import accepted, another, refused, request_blocker
+from etcdmesos.cluster.reason import Reason, refusal, sentence
+from etcdmesos.cluster.replies import accepted, refused, request_blocker
+from etcdmesos.cluster.requests.order import Order, Result, succeeded
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.status.why import reasons
 from etcdmesos.statemachine.context import event_of
 
 
+def _cluster_name_blocker(model: Model, name: str) -> Reason | None:
+    """Return a refusal if this scheduler's cluster is not called `name`, or else None."""
+    own_name = model.settings.cluster_name
+    if name != own_name:
+        return refusal(f"this scheduler manages cluster {own_name}, not {name}")
+    return None
+
+
 def take_uninstall(context: Context) -> Context:
-    """Record that this cluster is to be uninstalled, as -uninstall does."""
-    name, record = event_of(context, e.UninstallAsked).cluster, context.model.record
-    if (
-        reseed_request_blocker := another(context, name)
-        or request_blocker(context)
-        or uninstall_blocker(record)
+    """Save that this cluster is being uninstalled, as the flag -uninstall does."""
+    model = context.model
+    name = event_of(context, e.UninstallAsked).cluster
+    if blocker := (
+        _cluster_name_blocker(model, name)
+        or request_blocker(model)
+        or uninstall_blocker(model.record)
     ):
-        return refused(context, reseed_request_blocker)
-    said = (
+        return refused(context, blocker)
+    answer = (
         f"uninstalling cluster {name}: stopping its tasks, then removing its framework; the record "
         "is kept, so that no scheduler starts a new cluster"
     )
-    return accepted(context.update_record(uninstalling=True), said)
+    return accepted(context.update_record(uninstalling=True), answer)
+
+
+def uninstall_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
+    """End the order when Mesos has removed the framework."""
+    return succeeded(sentence(reasons(after, now))) if after.framework_is_over else None
+
+
+def forget_blocker(model: Model) -> Reason | None:
+    """Return why the cluster's record cannot be archived, or None."""
+    if model.mesos.removed:
+        return None
+    return refusal(
+        f"Mesos has not removed framework {model.record.framework_id} of cluster "
+        f"{model.settings.cluster_name}: use uninstall"
+    )
 
 
 def take_forget(context: Context) -> Context:
-    """Archive the record of a cluster that Mesos has removed, as -forget-cluster does."""
-    name, model = event_of(context, e.ForgetAsked).cluster, context.model
-    if reseed_request_blocker := another(context, name) or request_blocker(context):
-        return refused(context, reseed_request_blocker)
-    if not model.mesos.removed:
-        framework = model.record.framework_id
-        return refused(
-            context,
-            f"Mesos has not removed framework {framework} of cluster {name}: use uninstall",
-        )
-    said = (
+    """Archive the record of a cluster that Mesos has removed, as the flag -forget-cluster does."""
+    model = context.model
+    name = event_of(context, e.ForgetAsked).cluster
+    if blocker := (
+        _cluster_name_blocker(model, name) or request_blocker(model) or forget_blocker(model)
+    ):
+        return refused(context, blocker)
+    answer = (
         f"archiving the record of cluster {name} and exiting; the next scheduler to start will "
         "bootstrap a new cluster"
     )
-    return accepted(
-        context.update(operator_task=evolve(model.operator_task, forgetting=True)), said
-    )
+    task = evolve(model.operator_task, forgetting=True)
+    return accepted(context.update(operator_task=task), answer)

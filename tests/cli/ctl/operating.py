@@ -10,14 +10,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 
-from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import Event, OperatorAsked
 from tests.admin_stand import TOKEN, TOKENS
-from tests.cluster.stage import Stage
+from tests.cluster.stage_history import StageWithHistory
 
 CTL = (sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()")
 QUESTION = "Continue? [y/N] "
@@ -25,8 +24,10 @@ BACKED_UP = "given healthy backups=yes\ncatalogue 60 7200"
 LOST = f"{BACKED_UP}\nfailed etcd-1 etcd-2 etcd-3"
 
 
-class Cluster(Stage):
+class Cluster(StageWithHistory):
     """A stage that takes requests from an admin interface."""
+
+    has_own_numbers = True
 
     def __init__(self) -> None:
         super().__init__()
@@ -46,7 +47,7 @@ def cluster(story: str) -> Iterator[Cluster]:
     """The cluster as `story` leaves it."""
     stage = Cluster()
     stage.play(story)
-    app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, EventLog(), ())
+    app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, stage.events, ())
     with closing(HttpServer(app, "127.0.0.1", 0)) as server:
         server.start()
         stage.environment["ETCD_MESOS_ADMIN"] = f"127.0.0.1:{server.port}"

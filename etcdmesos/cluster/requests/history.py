@@ -1,0 +1,102 @@
+"""The history's entries about operators' requests: one for the answer, and one for the result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from attrs import fields
+
+from etcdmesos.backups.source import shown
+from etcdmesos.cluster.requests.handlers import END_CONDITIONS, ends_when_accepted
+from etcdmesos.cluster.requests.order import (
+    Order,
+)
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.state.events import OperatorAsked
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.statemachine.triggers import event_name
+from etcdmesos.untrusted_text import cut, printable
+
+
+def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[HistoryEntry]:
+    """Yield the entry for the request in `event` and its answer, if `event` is a request."""
+    if not isinstance(event, OperatorAsked):
+        return
+    for answer in step.commands:
+        if isinstance(answer, AnswerOperator) and answer.number == event.number:
+            operation = _operation_name(event)
+            arguments = _arguments(event)
+            request = f"{_requester(event.by)} requested {_describe(operation, arguments)}"
+            verdict = "" if answer.accepted else ", which was refused"
+            about: dict[str, str | bool] = {
+                **arguments,
+                "order": f"{step.model.record.epoch}.{event.number}",
+                "operation": operation,
+                "by": event.by,
+                "accepted": answer.accepted,
+            }
+            text = f"{request}{verdict}: {answer.text}"
+            yield HistoryEntry(kind=HistoryKind.ORDER, text=text, about=about)
+
+
+def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
+    """Return the order that a request's entry began, or None if there is no end to wait for.
+
+    `about` is that of the entry, and `at` its Unix time.
+    """
+    arguments = {name: str(value) for name, value in about.items() if name != "accepted"}
+    operation = arguments.pop("operation", "")
+    if not about.get("accepted") or ends_when_accepted(operation, arguments):
+        return None
+    order_id = arguments.pop("order")
+    by = arguments.pop("by")
+    return Order(id=order_id, operation=operation, arguments=arguments, by=by, at=at)
+
+
+def result_entry(order: Order, before: Model, after: Model, now: float) -> HistoryEntry | None:
+    """Return the entry that ends `order`, or None if it is still in progress after this step."""
+    if not after.in_charge:
+        return None
+    result = END_CONDITIONS[order.operation](order, before, after, now)
+    if result is None:
+        return None
+    request = f"{_describe(order.operation, order.arguments)}, requested by {_requester(order.by)}"
+    return HistoryEntry(
+        kind=HistoryKind.ORDER,
+        text=f"{request}, has ended: {result.text}",
+        warning=result.failed,
+        about={"ended": order.id, "by": order.by, "result": result.text},
+    )
+
+
+def _operation_name(event: OperatorAsked) -> str:
+    """Return the request's name in the HTTP API, such as `move-leader` for MoveLeaderAsked."""
+    return event_name(type(event)).removesuffix("_asked").replace("_", "-")
+
+
+def _arguments(event: OperatorAsked) -> dict[str, str]:
+    """Return the request's arguments that differ from their defaults, as safe, short text."""
+    arguments = {}
+    for field in fields(type(event)):
+        value = getattr(event, field.name)
+        if field.name not in ("number", "by") and value != field.default:
+            text = ", ".join(value) if isinstance(value, tuple) else str(value)
+            if field.name == "source":
+                text = shown(text)  # A URL may contain a password.
+            arguments[field.name] = cut(printable(text), 200)
+    return arguments
+
+
+def _describe(operation: str, arguments: Mapping[str, str]) -> str:
+    """Describe a request in a few words, such as `resize (size 5)` or `rollout start`."""
+    if "action" in arguments:
+        return f"{operation} {arguments['action']}"
+    parts = [name if value == "True" else f"{name} {value}" for name, value in arguments.items()]
+    return f"{operation} ({', '.join(parts)})" if parts else operation
+
+
+def _requester(token_name: str) -> str:
+    return token_name or "the operator"

@@ -1,0 +1,107 @@
+"""An accepted request that has not ended yet, and the result with which it ends.
+
+The history and the HTTP API call such a request an order.  It can outlive the scheduler that
+accepted it, so an end condition may read only the order and the model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from attrs import frozen
+
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import silent_for
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.restore import Restored
+
+RECORD_PRECISION_SECONDS = 1.0
+"""The record stores times in whole seconds."""
+
+Recoveries = Sequence[Reseeded] | Sequence[Restored]
+
+
+@frozen(kw_only=True)
+class Order:
+    """A request that was accepted and has not ended."""
+
+    id: str
+    """EPOCH.NUMBER: the epoch of the scheduler that accepted the request, and its number there."""
+    operation: str
+    """The command's name in the HTTP API, such as `move-leader`."""
+    arguments: Mapping[str, str]
+    """The arguments that differ from their defaults, as the history shows them."""
+    by: str
+    """The name of the operator's token, which may be empty."""
+    at: float
+    """The Unix time of the request."""
+
+    @property
+    def number(self) -> int:
+        """Return the `number` of the request's event."""
+        return int(self.id.partition(".")[2])
+
+    def predates_failover(self, model: Model) -> bool:
+        """Return whether an earlier scheduler accepted the request.  Its unsaved state is lost."""
+        return self.id.partition(".")[0] != str(model.record.epoch)
+
+    def has_completed(
+        self, before: Model, listed_before: Recoveries, listed_after: Recoveries
+    ) -> bool:
+        """Return whether the record's list of reseeds or restores has grown since the request.
+
+        The lists are from before and after one step, and `before` is the model before that step.
+        """
+        if not listed_after:
+            return False
+        completed_at = listed_after[-1].at
+        # After a failover, the two times are from different clocks, so prefer what this step shows.
+        added_now = before.in_charge and all(known.at != completed_at for known in listed_before)
+        return added_now or completed_at >= self.at - RECORD_PRECISION_SECONDS
+
+
+@frozen
+class Result:
+    """How an order ended."""
+
+    text: str
+    failed: bool
+
+
+EndCondition = Callable[[Order, Model, Model, float], Result | None]
+"""Takes an order, the models before and after a step, and the time.  Returns None until the order
+has ended."""
+
+
+def succeeded(text: str) -> Result:
+    """Return the result of an order that did what the operator asked for."""
+    return Result(text, failed=False)
+
+
+def failed(text: str) -> Result:
+    """Return the result of an order that failed, or was cancelled or abandoned."""
+    return Result(text, failed=True)
+
+
+LOST_IN_FAILOVER = failed(
+    "the result is unknown, because another scheduler has taken over: run the command again"
+)
+"""The result of an order whose progress was only in the memory of an earlier scheduler."""
+
+
+def has_settled(model: Model, now: float) -> bool:
+    """Return whether the cluster is healthy, or serves and cannot become healthy for now.
+
+    After a change of members, a script expects a healthy cluster for its next command.  But the
+    change must also end if an unrelated member is down or missing, or the scheduler is paused.
+    """
+    if model.phase == "healthy":
+        return True
+    members = model.record.members
+    member_missing = len(members) < model.record.target_size
+    member_down = any(
+        model.ended(member) or silent_for(model, member, now) > model.settings.probe_patience
+        for member in members
+    )
+    return assess(model, now).serving and (member_missing or member_down or model.phase == "paused")

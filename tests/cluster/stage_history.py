@@ -1,0 +1,39 @@
+"""A stage with a history, like that of a running scheduler."""
+
+from __future__ import annotations
+
+import itertools
+from datetime import UTC, datetime, timedelta
+
+from attrs import evolve
+
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.step_log import happenings
+from etcdmesos.cluster.state.events import OperatorAsked
+from etcdmesos.statemachine.step import Event
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class StageWithHistory(Stage):
+    """Adds the events of each step to `events`."""
+
+    has_own_numbers = False
+    """Whether each request already has a different number."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.events = EventLog()
+        self._numbers = itertools.count(1)
+
+    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+        if isinstance(event, OperatorAsked) and not self.has_own_numbers:
+            event = evolve(event, number=next(self._numbers))  # Stories always use the same one.
+        if self.model is not None and not self.ended:
+            before, at = self.model, UNIX_EPOCH + timedelta(seconds=self.now)
+            step = make.CONTROLLER.step(before, event, self.now)
+            for happening in happenings(self.events, event, before, step, self.now):
+                self.events.add(happening, self.now, at)
+        super().feed(event, said, quiet)
