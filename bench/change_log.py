@@ -37,8 +37,8 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.adapters.etcd_files.rewrite import facts_of
-from etcdmesos.backups.changes import SEGMENT, Change, Extent, Revision, Segment
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, Manifest
+from etcdmesos.backups.changes import SEGMENT_SUFFIX, Change, Extent, Revision, Segment
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.change_log.model import SEGMENT_BYTES
@@ -85,7 +85,7 @@ def write(addresses: Sequence[str], seconds: float) -> tuple[int, int]:
 
 def logged(target: Path) -> int:
     """The last revision in any segment."""
-    extents = (Extent.of_file(path.name) for path in target.rglob(f"*{SEGMENT}"))
+    extents = (Extent.from_file_name(path.name) for path in target.rglob(f"*{SEGMENT_SUFFIX}"))
     return max((extent.last for extent in extents if extent), default=0)
 
 
@@ -104,13 +104,13 @@ def throughput(etcd: Path, seconds: float, *, with_log: bool) -> tuple[float, fl
             members = stand.get(admin, "/stats")["members"]
             addresses = [f"{one['host']}:{one['clientPort']}" for one in members]
             _, warm = write(addresses, seconds / 20)
-            stand.until(lambda: any(target.rglob(f"*{MANIFEST}")), "the first backup", 0.1)
+            stand.until(lambda: any(target.rglob(f"*{MANIFEST_SUFFIX}")), "the first backup", 0.1)
             stand.until(lambda: not with_log or logged(target) >= warm, "the change log", 0.1)
             cpu = stand.cpu_of_scheduler(admin)
             count, last = write(addresses, seconds)
             cpu = stand.cpu_of_scheduler(admin) - cpu
             stand.until(lambda: not with_log or logged(target) >= last, "the log's end", 0.1)
-            if len(list(target.rglob(f"*{MANIFEST}"))) > 1:
+            if len(list(target.rglob(f"*{MANIFEST_SUFFIX}"))) > 1:
                 print("the scheduler took another backup during this run")
             return count / seconds, cpu / seconds
 
@@ -169,7 +169,7 @@ def revisions_after(revision: int, count: int) -> Iterator[Revision]:
 
 def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
     """Store a backup and its log, in segments of the largest size.  Returns the last revision."""
-    path, repository = folder / f"{NAME}{SNAPSHOT}", repository_in(folder)
+    path, repository = folder / f"{NAME}{SNAPSHOT_SUFFIX}", repository_in(folder)
     save_snapshot(etcd, path, mebibytes)
     facts = facts_of(path)
     with path.open("rb") as file:

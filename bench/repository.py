@@ -43,7 +43,13 @@ from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.backups import changes, manifest
 from etcdmesos.backups.changes import Change, Extent, Revision, Segment
 from etcdmesos.backups.index import INDEX
-from etcdmesos.backups.manifest import LOG, MANIFEST, SNAPSHOT, Catalogue, Manifest
+from etcdmesos.backups.manifest import (
+    LOG_SUFFIX,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    Catalogue,
+    Manifest,
+)
 from etcdmesos.backups.retention import Keep, expired
 from etcdmesos.units import iso_ms
 
@@ -78,8 +84,10 @@ def save_snapshot(etcd: Path, path: Path, block: int) -> None:
 def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
     """Put older backups before the real one, and remove the index.  Returns how many there are."""
     files = bucket.folders[FOLDER]
-    name = min(filter(None, (manifest.stem(file, MANIFEST) for file in files)))
-    first = manifest.decode(files[name + MANIFEST], "bench", name)
+    name = min(
+        filter(None, (manifest.backup_name_of_file(file, MANIFEST_SUFFIX) for file in files))
+    )
+    first = manifest.decode(files[name + MANIFEST_SUFFIX], "bench", name)
     files.pop(INDEX, None)
     past = [earlier(first, age) for age in range(1, taken)]
     catalogue = Catalogue(backups=(first, *past), read_at=time.time())  # noqa: TID251
@@ -87,9 +95,9 @@ def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
     content = functools.partial(segment, first.cluster_id)
     for backup in past:
         if backup.name not in gone:
-            files[backup.name + MANIFEST] = manifest.encode(backup)
-            files[backup.name + SNAPSHOT] = files[name + SNAPSHOT]
-            bucket.folders[f"{FOLDER}.logs/{backup.name}{LOG}"] = dict.fromkeys(
+            files[backup.name + MANIFEST_SUFFIX] = manifest.encode(backup)
+            files[backup.name + SNAPSHOT_SUFFIX] = files[name + SNAPSHOT_SUFFIX]
+            bucket.folders[f"{FOLDER}.logs/{backup.name}{LOG_SUFFIX}"] = dict.fromkeys(
                 log(backup), content
             )
     return taken - len(gone)
@@ -112,7 +120,7 @@ def log(backup: Manifest) -> Iterator[str]:
 
 def segment(cluster_id: str, file: str) -> bytes:
     """The content of a generated segment: one put."""
-    extent = Extent.of_file(file)
+    extent = Extent.from_file_name(file)
     put = Change(False, encoded({1: b"old", 2: extent.last, 3: extent.last, 4: 1}))
     revisions = [Revision(extent.last, extent.until, (put,))]
     return changes.encode(Segment(cluster_id=cluster_id, extent=extent, revisions=revisions))
@@ -175,7 +183,7 @@ class Run:
 
     def await_segment(self, revision: int) -> None:
         def stored() -> bool:
-            extents = filter(None, map(Extent.of_file, self.bucket.written))
+            extents = filter(None, map(Extent.from_file_name, self.bucket.written))
             return any(extent.after < revision <= extent.last for extent in extents)
 
         stand.until(stored, "the change log")
@@ -238,7 +246,9 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
             bucket.written.clear()
             with scheduler():
                 with run.measuring(step, from_start=True):
-                    stand.until(lambda: any(map(Extent.of_file, bucket.written)), "a segment")
+                    stand.until(
+                        lambda: any(map(Extent.from_file_name, bucket.written)), "a segment"
+                    )
                 yield
 
         with restarted("first start"):

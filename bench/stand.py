@@ -29,7 +29,7 @@ from etcdmesos.local_mesos import apache as apache_mesos
 from etcdmesos.local_mesos import embedded
 from etcdmesos.local_mesos.apache.control import LocalMesos
 from etcdmesos.local_mesos.embedded import EmbeddedMesos
-from etcdmesos.mesos.json_text import Decoder
+from etcdmesos.mesos.json_text import RecordIoDecoder
 
 PROJECT = Path(__file__).resolve().parent.parent
 APACHE_MESOS = PROJECT / ".cache" / "mesos"
@@ -379,7 +379,7 @@ def get(port: int, path: str) -> Any:
 
 
 def _events(answer: http.client.HTTPResponse) -> Iterator[dict[str, Any]]:
-    decoder = Decoder()
+    decoder = RecordIoDecoder()
     while block := answer.read1(65536):
         for record in decoder.feed(block):
             yield json.loads(record)

@@ -34,11 +34,11 @@ def _most_memory() -> float:
 def _ours() -> Callable[[int, str], int]:
     from etcdmesos.adapters.mesos.master_detection import FixedMaster
     from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader
-    from etcdmesos.mesos.master_state import StateReading
+    from etcdmesos.mesos.master_state import StateParser
 
     def read(port: int, framework: str) -> int:
         reader = MasterReader(FixedMaster(f"127.0.0.1:{port}"))
-        state = reader.read(STATE_PATHS, StateReading(framework))
+        state = reader.read(STATE_PATHS, StateParser(framework))
         return len(state.frameworks[0].tasks)
 
     return read

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.untrusted_text import decoded
+from etcdmesos.untrusted_text import decode_text_file
 
 from . import flat_yaml
 from .flag_names import OF_ANY_PROGRAM
@@ -46,7 +46,7 @@ def _text(path: str) -> str:
             raise BadUsage(
                 f"-config={path}: is larger than {MAX_BYTES // 1024} KiB: check the path"
             )
-        return decoded(content)
+        return decode_text_file(content)
     except OSError as error:
         raise BadUsage(f"-config={path}: {error.strerror}") from None
     except ValueError:

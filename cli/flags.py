@@ -429,7 +429,7 @@ _WANTED: dict[Callable[[str], Any], str] = {
 }
 _SHOWN: dict[Callable[[str], Any], Callable[[Any], str]] = {
     boolean: lambda value: str(value).lower(),
-    duration: units.shown_seconds,
+    duration: units.format_in_whole_unit,
     mebibytes: lambda value: f"{value:g}MB",
     number: lambda value: f"{value:g}",
 }

@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.settings import (
 from etcdmesos.config import syntax
 from etcdmesos.config.master import password_warnings
 from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
-from etcdmesos.mesos.containers import image_name
+from etcdmesos.mesos.containers import validate_image_name
 
 from . import flags as f
 from .logs import LOG_DIR, LOG_FORMAT
@@ -69,7 +69,7 @@ FLAGS = (
         _flag("single-instance-per-slave", f.boolean, "run at most one member on an agent"),
         _flag("constraints", syntax.constraints, "which agents may run members, in Marathon's "
               "syntax: hostname:LIKE:node-.*,@zone:GROUP_BY:3", repeatable=True, one_variable=True),
-        _flag("container-image", image_name, "Docker image to run members in, using the Mesos "
+        _flag("container-image", validate_image_name, "Docker image to run members in, using the Mesos "
               "containerizer; it must contain sh and tar, but does not need etcd", unset="none"),
         _flag("sandbox-cpu-limit", f.number, "CPUs per member"),
         _flag("sandbox-mem-limit", f.mebibytes, "memory per member, in MiB or with a unit (2GB)"),

@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from etcdmesos.cluster.state.settings import LARGEST
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import planted, schedule, sweep
 from etcdmesos.simulation.faults import registered
@@ -28,7 +28,7 @@ PROGRAM = "etcd-mesos-sim"
 BATCH = 8
 """Schedules that a job runs at a time: few, so that a run stops soon after -minutes."""
 SHOWN_EVERY = 0.5
-MOST = {"cluster_size": LARGEST, "jobs": 1000}
+MOST = {"cluster_size": MAX_CLUSTER_SIZE, "jobs": 1000}
 """Upper limits.  A larger value is probably a typo, and would overload this machine."""
 
 Run = int | sweep.Case

@@ -70,7 +70,7 @@ def size(text: str, bare: str) -> float:
     return value
 
 
-def shown_seconds(value: float) -> str:
+def format_in_whole_unit(value: float) -> str:
     """Format `value` seconds in the largest unit, up to days, that divides it evenly."""
     fitting = ((unit, names[0]) for unit, *names in _TIME_UNITS if value and value % unit == 0)
     unit, name = next(fitting, (1.0, "s"))

@@ -20,7 +20,7 @@ MAX_MESSAGE_CHARACTERS = 2000
 """No message that is meant for people is longer than this."""
 
 
-def decoded(content: bytes) -> str:
+def decode_text_file(content: bytes) -> str:
     """Decode a text file according to its byte-order mark, and normalise its line endings.
 
     The default encoding is UTF-8.  Raises ValueError.
@@ -32,14 +32,14 @@ def decoded(content: bytes) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def cut(text: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
+def truncate_text(text: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
     """Return `text`, truncated with an ellipsis if it is longer than `limit` characters."""
     return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
-def cut_name(name: str) -> str:
+def truncate_name(name: str) -> str:
     """Truncate a name or a version to a length that no real one exceeds."""
-    return cut(name, 256)
+    return truncate_text(name, 256)
 
 
 def printable(text: str) -> str:

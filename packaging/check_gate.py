@@ -17,7 +17,7 @@ DESTRUCTIVE = frozenset(
         # Orders to executors
         *("Discard", "Hold", "Seed"),
         # The note that a task is being killed, which makes the gate repeat the KILL
-        "KillAsked",
+        "PendingKill",
     )
 )
 RECORD = CLUSTER / "state" / "record.py"

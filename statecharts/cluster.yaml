@@ -104,54 +104,54 @@ events:
 transitions:
   # Observations update the model in every phase.
   - {trigger: timer_fired, source: '*', why: the plan is recomputed after every event}
-  - {trigger: record_loaded, source: recovering, before: take_record, why: this scheduler now owns the record}
-  - {trigger: record_unavailable, source: recovering, before: note_record_unavailable, why: an unreadable record must not be treated as empty}
-  - {trigger: save_failed, source: '*', before: note_save_failed, why: the stored record may be the old or the new one}
-  - {trigger: record_put_aside, source: recovering, before: take_put_aside, why: the operator requested it}
-  - {trigger: leadership_gained, source: '*', before: take_leadership, why: the scheduler reloads the record before it acts}
-  - {trigger: leadership_suspended, source: '*', before: suspend_leadership, why: "the scheduler stops making changes immediately, but stays subscribed"}
-  - {trigger: leadership_lost, source: '*', before: lose_leadership, why: only one scheduler may be active}
-  - {trigger: schedulers_seen, source: '*', before: note_schedulers, why: operators need to know whether a standby can take over}
-  - {trigger: leader_seen, source: '*', before: note_holder, why: operators need to know which scheduler is active}
-  - {trigger: subscribed, source: recovering, before: take_subscription, why: the scheduler must reconcile its tasks before it makes decisions}
-  - {trigger: disconnected, source: '*', before: note_disconnected, why: "all offers are invalid, and no changes are possible"}
-  - {trigger: framework_refused, source: '*', before: give_up_framework, why: Mesos would also reject a retry}
-  - {trigger: offers_received, source: '*', before: take_offers, why: the plan decides which offers to accept}
+  - {trigger: record_loaded, source: recovering, before: handle_record_loaded, why: this scheduler now owns the record}
+  - {trigger: record_unavailable, source: recovering, before: handle_record_unavailable, why: an unreadable record must not be treated as empty}
+  - {trigger: save_failed, source: '*', before: handle_save_failed, why: the stored record may be the old or the new one}
+  - {trigger: record_put_aside, source: recovering, before: handle_record_archived, why: the operator requested it}
+  - {trigger: leadership_gained, source: '*', before: handle_leadership_gained, why: the scheduler reloads the record before it acts}
+  - {trigger: leadership_suspended, source: '*', before: handle_leadership_suspended, why: "the scheduler stops making changes immediately, but stays subscribed"}
+  - {trigger: leadership_lost, source: '*', before: handle_leadership_lost, why: only one scheduler may be active}
+  - {trigger: schedulers_seen, source: '*', before: handle_schedulers_seen, why: operators need to know whether a standby can take over}
+  - {trigger: leader_seen, source: '*', before: handle_leader_seen, why: operators need to know which scheduler is active}
+  - {trigger: subscribed, source: recovering, before: handle_subscribed, why: the scheduler must reconcile its tasks before it makes decisions}
+  - {trigger: disconnected, source: '*', before: handle_disconnected, why: "all offers are invalid, and no changes are possible"}
+  - {trigger: framework_refused, source: '*', before: handle_framework_refused, why: Mesos would also reject a retry}
+  - {trigger: offers_received, source: '*', before: handle_offers_received, why: the plan decides which offers to accept}
   - {trigger: offer_rescinded, source: '*', before: drop_offer, why: a rescinded offer is never used}
-  - {trigger: task_updated, source: '*', before: [take_task_update, take_leftover_status], why: task status is tracked in every phase}
-  - {trigger: inverse_offers_received, source: '*', before: take_inverse_offers, why: members are replaced before their machines go down}
+  - {trigger: task_updated, source: '*', before: [handle_task_updated, handle_leftover_status], why: task status is tracked in every phase}
+  - {trigger: inverse_offers_received, source: '*', before: handle_inverse_offers, why: members are replaced before their machines go down}
   - {trigger: inverse_offer_rescinded, source: '*', before: drop_inverse_offer, why: the schedule shows whether the maintenance was cancelled}
-  - {trigger: maintenance_read, source: '*', before: take_maintenance, why: members are replaced before their machines go down}
-  - {trigger: last_words_read, source: '*', before: take_last_words, why: the output may explain why the task stopped}
-  - {trigger: agent_lost, source: '*', before: drop_offers_of_agent, why: Mesos reports each of the agent's tasks separately}
-  - {trigger: executor_said, source: '*', before: [take_message, take_leftover_report, take_backup_report, take_certificate_request], why: executors report their state in messages}
-  - {trigger: restorable_checked, source: '*', before: take_restorable, why: a backup that cannot be restored is replaced at once}
-  - {trigger: logs_listed, source: '*', before: take_logs, why: the restorable windows reach further back}
-  - {trigger: catalogue_read, source: '*', before: [take_catalogue, note_timelines], why: the list determines when the next backup is due and which old backups to delete}
-  - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can now start the upload}
-  - {trigger: backup_verified, source: '*', before: take_verified, why: old backups may be deleted now}
-  - {trigger: backup_drilled, source: '*', before: take_drill, why: the result is stored next to the backup}
-  - {trigger: [changes_read, changes_missed, changes_discarded, reading_failed, log_opened, segment_stored], source: '*', before: tell_follower, why: the follower chart handles this event}
-  - {trigger: backup_checked, source: '*', before: take_checked, why: this backup will be restored}
-  - {trigger: backup_damaged, source: '*', before: take_damaged, why: an older backup may be restored instead}
-  - {trigger: snapshot_published, source: '*', before: take_published, why: the scheduler can now send the backup's URL to the executor}
-  - {trigger: changes_found, source: '*', before: take_changes_found, why: the change log may have newer data than any survivor}
-  - {trigger: changes_published, source: '*', before: take_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
-  - {trigger: master_state_read, source: '*', before: take_master_state, why: a bootstrap must take other frameworks and the agents into account}
-  - {trigger: member_probed, source: '*', before: take_health, why: health is tracked in every phase}
-  - {trigger: endings_read, source: '*', before: note_endings, why: their backups do not block a new cluster}
-  - {trigger: record_exposed, source: '*', before: note_exposure, why: the operator must be warned if the record is unprotected}
-  - {trigger: certificate_signed, source: '*', before: take_signed, why: the member's executor is waiting for the certificate}
-  - {trigger: outsiders_found, source: '*', before: take_found, why: the cluster is adopted as soon as all preconditions are met}
-  - {trigger: member_defragmented, source: '*', before: take_defragmented, why: the next member can be defragmented}
-  - {trigger: writes_stopped, source: '*', before: take_writes_stopped, why: this is the cluster's final revision}
-  - {trigger: members_hashed, source: '*', before: take_hashes, why: a member that differs from the majority is corrupt}
-  - {trigger: members_listed, source: '*', before: take_listing, why: etcd's member list is tracked in every phase}
-  - {trigger: progress_made, source: '*', before: take_progress, why: health is tracked in every phase}
-  - {trigger: command_done, source: '*', before: take_outcome, why: the command is no longer in progress}
-  - {trigger: command_failed, source: '*', before: take_outcome, why: the command is no longer in progress}
-  - {trigger: command_unknown, source: '*', before: take_outcome, why: the next plan checks whether the command is still needed}
-  - {trigger: stop_asked, source: '*', before: stop, why: the cluster keeps running without this scheduler}
+  - {trigger: maintenance_read, source: '*', before: handle_maintenance_read, why: members are replaced before their machines go down}
+  - {trigger: last_words_read, source: '*', before: handle_executor_stderr, why: the output may explain why the task stopped}
+  - {trigger: agent_lost, source: '*', before: handle_agent_lost, why: Mesos reports each of the agent's tasks separately}
+  - {trigger: executor_said, source: '*', before: [handle_executor_report, handle_leftover_report, handle_backup_report, handle_certificate_request], why: executors report their state in messages}
+  - {trigger: restorable_checked, source: '*', before: handle_restorable_checked, why: a backup that cannot be restored is replaced at once}
+  - {trigger: logs_listed, source: '*', before: handle_logs_listed, why: the restorable windows reach further back}
+  - {trigger: catalogue_read, source: '*', before: [handle_catalogue_read, find_unended_timelines], why: the list determines when the next backup is due and which old backups to delete}
+  - {trigger: upload_prepared, source: '*', before: handle_upload_prepared, why: an executor can now start the upload}
+  - {trigger: backup_verified, source: '*', before: handle_backup_verified, why: old backups may be deleted now}
+  - {trigger: backup_drilled, source: '*', before: handle_backup_drilled, why: the result is stored next to the backup}
+  - {trigger: [changes_read, changes_missed, changes_discarded, reading_failed, log_opened, segment_stored], source: '*', before: forward_to_follower, why: the follower chart handles this event}
+  - {trigger: backup_checked, source: '*', before: handle_backup_checked, why: this backup will be restored}
+  - {trigger: backup_damaged, source: '*', before: handle_backup_damaged, why: an older backup may be restored instead}
+  - {trigger: snapshot_published, source: '*', before: handle_snapshot_published, why: the scheduler can now send the backup's URL to the executor}
+  - {trigger: changes_found, source: '*', before: handle_changes_found, why: the change log may have newer data than any survivor}
+  - {trigger: changes_published, source: '*', before: handle_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
+  - {trigger: master_state_read, source: '*', before: handle_master_state_read, why: a bootstrap must take other frameworks and the agents into account}
+  - {trigger: member_probed, source: '*', before: handle_member_probed, why: health is tracked in every phase}
+  - {trigger: endings_read, source: '*', before: handle_endings_read, why: their backups do not block a new cluster}
+  - {trigger: record_exposed, source: '*', before: handle_record_exposed, why: the operator must be warned if the record is unprotected}
+  - {trigger: certificate_signed, source: '*', before: handle_certificate_signed, why: the member's executor is waiting for the certificate}
+  - {trigger: outsiders_found, source: '*', before: handle_external_cluster_found, why: the cluster is adopted as soon as all preconditions are met}
+  - {trigger: member_defragmented, source: '*', before: handle_member_defragmented, why: the next member can be defragmented}
+  - {trigger: writes_stopped, source: '*', before: handle_writes_stopped, why: this is the cluster's final revision}
+  - {trigger: members_hashed, source: '*', before: handle_members_hashed, why: a member that differs from the majority is corrupt}
+  - {trigger: members_listed, source: '*', before: handle_members_listed, why: etcd's member list is tracked in every phase}
+  - {trigger: progress_made, source: '*', before: handle_progress_made, why: health is tracked in every phase}
+  - {trigger: command_done, source: '*', before: handle_command_result, why: the command is no longer in progress}
+  - {trigger: command_failed, source: '*', before: handle_command_result, why: the command is no longer in progress}
+  - {trigger: command_unknown, source: '*', before: handle_command_result, why: the next plan checks whether the command is still needed}
+  - {trigger: stop_asked, source: '*', before: exit_scheduler, why: the cluster keeps running without this scheduler}
 
   # Operator requests, and the phases that accept them.
   - {trigger: uninstall_asked, source: '*', before: take_uninstall, why: a cluster can be uninstalled at any time}
@@ -176,7 +176,7 @@ transitions:
   - {trigger: defrag_asked, source: [healthy, degraded, reconfiguring], before: take_defrag, why: "members are defragmented one at a time, because each stops responding until it is done"}
   - {trigger: reseed_asked, source: [healthy, degraded, reconfiguring, reseeding], before: take_reseed, why: a surviving member may still have the data after quorum is lost}
   - {trigger: restore_asked, source: [bootstrapping, lost], before: take_restore_asked, why: no running member could have newer data than the backup}
-  - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: over_living, before: take_rollback_asked, why: the scheduler takes an undo backup first}
+  - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: rollback_requested, before: take_rollback_asked, why: the scheduler takes an undo backup first}
 
   # Rejected requests.  `refuse` sends the `why` text to the operator, after the name of the phase.
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, defrag_asked, reseed_asked, restore_asked], source: closed, before: refuse, why: "changes are blocked: run etcd-mesos-ctl reopen to allow writes and repairs again"}
@@ -194,49 +194,49 @@ transitions:
 
 automatic:
   # The cluster's life cycle.
-  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost, uninstalling], dest: recovering, conditions: links_lost, why: the model may be out of date}
-  - {source: recovering, dest: uninstalling, conditions: uninstalls, why: the record contains an uninstall request}
-  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], dest: uninstalling, conditions: to_end, why: the operator requested it}
-  - {source: recovering, dest: closed, conditions: [recovered, closes], why: "a closed cluster stays closed, even if its members are gone"}
-  - {source: [healthy, degraded, reconfiguring], dest: closed, conditions: closes, why: the operator requested it}
-  - {source: closed, dest: degraded, conditions: reopened, why: "members may have failed while the cluster was closed"}
-  - {source: [healthy, degraded, reconfiguring, reseeding, lost], dest: paused, conditions: to_pause, why: the operator requested it}
-  - {source: paused, dest: degraded, conditions: pause_over, before: end_pause, why: "the cluster may have changed during the pause"}
-  - {source: recovering, dest: restoring, conditions: [recovered, restores], why: the scheduler resumes the saved restore}
-  - {source: recovering, dest: bootstrapping, conditions: [recovered, never_served], why: the cluster has never served}
-  - {source: recovering, dest: lost, conditions: [recovered, all_gone], why: all members stopped while no scheduler was running}
-  - {source: recovering, dest: reseeding, conditions: [recovered, reseeds], why: the scheduler resumes the saved reseed}
-  - {source: recovering, dest: healthy, conditions: [recovered, all_well], why: all members are serving}
-  - {source: recovering, dest: degraded, conditions: recovered, why: members are missing or have not responded yet}
-  - {source: [bootstrapping, lost], dest: restoring, conditions: restores, why: a restore has started}
-  - {source: lost, dest: degraded, conditions: somebody_left, why: a member that Mesos reported as gone is still running}
-  - {source: restoring, dest: lost, conditions: [restore_over, all_gone], why: "the restore was abandoned, and all members are still dead"}
-  - {source: restoring, dest: bootstrapping, conditions: [restore_over, never_served], why: "the restore was abandoned, but the scheduler does not fall back to an empty cluster"}
-  - {source: restoring, dest: degraded, conditions: restore_over, why: "the restored member is serving, and the other members have not joined yet"}
-  - {source: bootstrapping, dest: healthy, conditions: all_well, before: finish_bootstrap, why: all members are serving}
-  - {source: bootstrapping, dest: lost, conditions: all_gone, before: finish_bootstrap, why: "all members have stopped, and at least one may have served clients"}
-  - {source: bootstrapping, dest: degraded, conditions: late_to_join, before: finish_bootstrap, why: "the cluster has already served, so missing members are replaced"}
-  - {source: [healthy, degraded, reconfiguring, reseeding], dest: lost, conditions: all_gone, why: no member is left}
-  - {source: [healthy, degraded, reconfiguring], dest: restoring, conditions: restores, why: the cluster is being rolled back to a backup}
-  - {source: [healthy, degraded, reconfiguring], dest: reseeding, conditions: reseeds, why: a reseed has started}
-  - {source: reseeding, dest: degraded, conditions: reseed_over, why: "the new cluster is serving, or the reseed was abandoned"}
-  - {source: [healthy, degraded], dest: reconfiguring, conditions: reconfigures, why: a membership change has started}
-  - {source: reconfiguring, dest: healthy, conditions: [settled, all_well], why: all members are serving again}
-  - {source: reconfiguring, dest: degraded, conditions: settled, why: "the change has finished, but members are still missing"}
-  - {source: healthy, dest: degraded, conditions: unwell, why: "a member is missing or unhealthy, or quorum is lost"}
-  - {source: degraded, dest: healthy, conditions: all_well, why: all members are serving again}
+  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost, uninstalling], dest: recovering, conditions: scheduler_not_ready, why: the model may be out of date}
+  - {source: recovering, dest: uninstalling, conditions: can_resume_uninstall, why: the record contains an uninstall request}
+  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], dest: uninstalling, conditions: uninstall_requested, why: the operator requested it}
+  - {source: recovering, dest: closed, conditions: [ready_and_reconciled, closing_or_closed], why: "a closed cluster stays closed, even if its members are gone"}
+  - {source: [healthy, degraded, reconfiguring], dest: closed, conditions: closing_or_closed, why: the operator requested it}
+  - {source: closed, dest: degraded, conditions: cluster_is_open, why: "members may have failed while the cluster was closed"}
+  - {source: [healthy, degraded, reconfiguring, reseeding, lost], dest: paused, conditions: pause_can_start, why: the operator requested it}
+  - {source: paused, dest: degraded, conditions: pause_ended, before: end_pause, why: "the cluster may have changed during the pause"}
+  - {source: recovering, dest: restoring, conditions: [ready_and_reconciled, restore_in_progress], why: the scheduler resumes the saved restore}
+  - {source: recovering, dest: bootstrapping, conditions: [ready_and_reconciled, never_served], why: the cluster has never served}
+  - {source: recovering, dest: lost, conditions: [ready_and_reconciled, all_members_lost], why: all members stopped while no scheduler was running}
+  - {source: recovering, dest: reseeding, conditions: [ready_and_reconciled, reseed_in_progress], why: the scheduler resumes the saved reseed}
+  - {source: recovering, dest: healthy, conditions: [ready_and_reconciled, cluster_is_healthy], why: all members are serving}
+  - {source: recovering, dest: degraded, conditions: ready_and_reconciled, why: members are missing or have not responded yet}
+  - {source: [bootstrapping, lost], dest: restoring, conditions: restore_in_progress, why: a restore has started}
+  - {source: lost, dest: degraded, conditions: any_member_survives, why: a member that Mesos reported as gone is still running}
+  - {source: restoring, dest: lost, conditions: [no_restore_in_progress, all_members_lost], why: "the restore was abandoned, and all members are still dead"}
+  - {source: restoring, dest: bootstrapping, conditions: [no_restore_in_progress, never_served], why: "the restore was abandoned, but the scheduler does not fall back to an empty cluster"}
+  - {source: restoring, dest: degraded, conditions: no_restore_in_progress, why: "the restored member is serving, and the other members have not joined yet"}
+  - {source: bootstrapping, dest: healthy, conditions: cluster_is_healthy, before: finish_bootstrap, why: all members are serving}
+  - {source: bootstrapping, dest: lost, conditions: all_members_lost, before: finish_bootstrap, why: "all members have stopped, and at least one may have served clients"}
+  - {source: bootstrapping, dest: degraded, conditions: served_but_incomplete, before: finish_bootstrap, why: "the cluster has already served, so missing members are replaced"}
+  - {source: [healthy, degraded, reconfiguring, reseeding], dest: lost, conditions: all_members_lost, why: no member is left}
+  - {source: [healthy, degraded, reconfiguring], dest: restoring, conditions: restore_in_progress, why: the cluster is being rolled back to a backup}
+  - {source: [healthy, degraded, reconfiguring], dest: reseeding, conditions: reseed_in_progress, why: a reseed has started}
+  - {source: reseeding, dest: degraded, conditions: no_reseed_in_progress, why: "the new cluster is serving, or the reseed was abandoned"}
+  - {source: [healthy, degraded], dest: reconfiguring, conditions: membership_change_in_progress, why: a membership change has started}
+  - {source: reconfiguring, dest: healthy, conditions: [no_membership_change, cluster_is_healthy], why: all members are serving again}
+  - {source: reconfiguring, dest: degraded, conditions: no_membership_change, why: "the change has finished, but members are still missing"}
+  - {source: healthy, dest: degraded, conditions: cluster_is_unhealthy, why: "a member is missing or unhealthy, or quorum is lost"}
+  - {source: degraded, dest: healthy, conditions: cluster_is_healthy, why: all members are serving again}
 
 reconcile:
   # The actions that may send commands in each phase.
-  - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
-  - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, ask_for_expiry, restart_expired, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_rollback, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention, plan_endings, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
-  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, look_before_seeding, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
-  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, ask_for_expiry, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
-  - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, ask_for_expiry, restart_expired, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups, plan_checks, plan_survey], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
-  - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
-  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_endings, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
-  - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}
+  - {source: recovering, actions: [reset_quorum_loss_timer, reset_stage_timers, plan_record_archiving, plan_rebuild, note_existing_cluster, plan_connections, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
+  - {source: bootstrapping, actions: [note_existing_cluster, plan_connections, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
+  - {source: [healthy, degraded, reconfiguring], actions: [plan_connections, plan_closing, hold_leftovers, release_leftovers, plan_volumes, poll_certificate_expiry, restart_expired_members, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_reseed_cleanup, plan_log_checks, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_rollback, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention, plan_endings, plan_defrag, move_leadership_from_slow_disk], why: "monitor the members, replace lost ones, and kill stray tasks"}
+  - {source: reseeding, actions: [plan_connections, hold_leftovers, restart_seed, retry_missing_data_before_seeding, plan_reseed, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
+  - {source: paused, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, set_pause_timer, poll_certificate_expiry, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_checks, plan_log_listing, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
+  - {source: closed, actions: [plan_connections, hold_leftovers, reset_quorum_loss_timer, poll_certificate_expiry, restart_expired_members, plan_restarts, request_copy_reports, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups, plan_checks, plan_log_listing], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
+  - {source: lost, actions: [plan_connections, hold_leftovers, track_quorum_loss, plan_restarts, request_copy_reports, plan_kills, plan_volumes, plan_offers, plan_catalogue_only, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
+  - {source: restoring, actions: [plan_connections, hold_leftovers, release_leftovers, plan_volumes, plan_catalogue_only, plan_endings, plan_change_log, restart_seed, plan_restore, request_copy_reports, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
+  - {source: uninstalling, actions: [plan_connections, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}
 
 ignored:
   - {trigger: executor_lost, source: '*', why: the task's status update has the same information}

@@ -33,25 +33,25 @@ events:
   store_segment_unknown: The outcome of the request to store a segment is unknown.
 
 transitions:
-  - {trigger: [changes_read, changes_missed, reading_failed, read_changes_failed, read_changes_unknown, log_opened, open_log_failed, open_log_unknown, segment_stored, store_segment_failed, store_segment_unknown], source: '*', conditions: stale, why: the event belongs to a former cluster}
-  - {trigger: changes_read, source: '*', before: take_tail, why: a segment may be due}
-  - {trigger: changes_missed, source: '*', before: take_miss, why: the watch starts again at the newest revision}
-  - {trigger: [reading_failed, read_changes_failed, read_changes_unknown], source: '*', before: take_read_failure, why: buffered changes are stored immediately}
-  - {trigger: changes_discarded, source: '*', before: take_discarded, why: a reseed can no longer use them}
+  - {trigger: [changes_read, changes_missed, reading_failed, read_changes_failed, read_changes_unknown, log_opened, open_log_failed, open_log_unknown, segment_stored, store_segment_failed, store_segment_unknown], source: '*', conditions: is_about_former_cluster, why: the event belongs to a former cluster}
+  - {trigger: changes_read, source: '*', before: handle_changes_read, why: a segment may be due}
+  - {trigger: changes_missed, source: '*', before: handle_changes_missed, why: the watch starts again at the newest revision}
+  - {trigger: [reading_failed, read_changes_failed, read_changes_unknown], source: '*', before: handle_read_failure, why: buffered changes are stored immediately}
+  - {trigger: changes_discarded, source: '*', before: handle_changes_discarded, why: a reseed can no longer use them}
   - {trigger: discard_changes_failed, source: '*', why: the request is retried}
-  - {trigger: log_opened, source: '*', before: take_folder, why: new segments belong to this backup}
-  - {trigger: segment_stored, source: '*', before: take_segment, why: the segment's revisions can now be restored}
-  - {trigger: [open_log_failed, open_log_unknown, store_segment_failed, store_segment_unknown], source: '*', before: take_store_failure, why: the request is retried}
+  - {trigger: log_opened, source: '*', before: handle_log_opened, why: new segments belong to this backup}
+  - {trigger: segment_stored, source: '*', before: handle_segment_stored, why: the segment's revisions can now be restored}
+  - {trigger: [open_log_failed, open_log_unknown, store_segment_failed, store_segment_unknown], source: '*', before: handle_store_failure, why: the request is retried}
 
 automatic:
-  - {source: waiting, dest: opening, conditions: cluster_known, before: begin, why: a log belongs to one cluster}
-  - {source: [opening, following, interrupted], dest: finishing, conditions: other_cluster, why: revisions jump at a reseed or restore}
-  - {source: [opening, following, interrupted], dest: discarding, conditions: suspect, why: a corrupt member may have another history}
-  - {source: discarding, dest: waiting, conditions: emptied, why: the changes are read again from an intact member}
-  - {source: finishing, dest: waiting, conditions: finished, why: nothing more can be stored}
-  - {source: [following, interrupted], dest: opening, conditions: newer_backup, why: segments are deleted together with their backup}
+  - {source: waiting, dest: opening, conditions: cluster_known, before: start_following, why: a log belongs to one cluster}
+  - {source: [opening, following, interrupted], dest: finishing, conditions: cluster_replaced, why: revisions jump at a reseed or restore}
+  - {source: [opening, following, interrupted], dest: discarding, conditions: tail_is_suspect, why: a corrupt member may have another history}
+  - {source: discarding, dest: waiting, conditions: tail_discarded, why: the changes are read again from an intact member}
+  - {source: finishing, dest: waiting, conditions: former_log_finished, why: nothing more can be stored}
+  - {source: [following, interrupted], dest: opening, conditions: has_newer_backup, why: segments are deleted together with their backup}
   - {source: [following, interrupted], dest: opening, conditions: backup_gone, why: segments cannot be restored without a backup}
-  - {source: opening, dest: following, conditions: opened, why: segments can be stored}
+  - {source: opening, dest: following, conditions: newest_folder_is_open, why: segments can be stored}
   - {source: following, dest: interrupted, conditions: needs_backup, why: a restore would not be exact}
   - {source: interrupted, dest: following, conditions: needs_no_backup, why: the missing revisions have now been read}
 

@@ -33,27 +33,27 @@ events:
   stop_asked: The proxy was asked to exit.
 
 transitions:
-  - {trigger: cluster_found, source: &alive [waiting, forwarding, serving, stopping], before: take_cluster, why: the front must follow the cluster}
-  - {trigger: [cluster_not_found, find_cluster_failed], source: *alive, before: note_not_found, why: operators need to know what the proxy is waiting for}
-  - {trigger: [front_exited, start_front_failed], source: serving, dest: waiting, before: note_failure, why: "the front failed unexpectedly, and may fail again"}
-  - {trigger: [front_exited, start_front_failed], source: stopping, dest: waiting, before: note_end, why: the address is free for the next front}
-  - {trigger: [front_checked, check_front_failed], source: serving, before: note_check, why: an unresponsive front must be restarted}
-  - {trigger: [member_checked, check_member_failed], source: *alive, before: note_member, why: a member can lose its leader while no scheduler is running}
-  - {trigger: routes_set, source: forwarding, before: note_routes, why: only changes are sent to the front}
-  - {trigger: stop_asked, source: *alive, before: note_signal, why: the proxy stops the front before it exits}
+  - {trigger: cluster_found, source: &alive [waiting, forwarding, serving, stopping], before: handle_cluster_found, why: the front must follow the cluster}
+  - {trigger: [cluster_not_found, find_cluster_failed], source: *alive, before: handle_cluster_not_found, why: operators need to know what the proxy is waiting for}
+  - {trigger: [front_exited, start_front_failed], source: serving, dest: waiting, before: handle_front_failure, why: "the front failed unexpectedly, and may fail again"}
+  - {trigger: [front_exited, start_front_failed], source: stopping, dest: waiting, before: handle_front_stopped, why: the address is free for the next front}
+  - {trigger: [front_checked, check_front_failed], source: serving, before: handle_front_checked, why: an unresponsive front must be restarted}
+  - {trigger: [member_checked, check_member_failed], source: *alive, before: handle_member_checked, why: a member can lose its leader while no scheduler is running}
+  - {trigger: routes_set, source: forwarding, before: handle_routes_set, why: only changes are sent to the front}
+  - {trigger: stop_asked, source: *alive, before: handle_stop_asked, why: the proxy stops the front before it exits}
 
 automatic:
-  - {source: [waiting, forwarding], dest: ended, conditions: ending, why: no etcd process is running}
+  - {source: [waiting, forwarding], dest: ended, conditions: exit_requested, why: no etcd process is running}
   - {source: waiting, dest: forwarding, conditions: is_tcp_front, why: the port is open even without a cluster}
-  - {source: waiting, dest: serving, conditions: may_start, before: start_front, why: clients need a front to connect to}
-  - {source: serving, dest: stopping, conditions: out_of_place, before: stop_front, why: a running front cannot be pointed at another cluster}
+  - {source: waiting, dest: serving, conditions: may_start_front, before: start_front, why: clients need a front to connect to}
+  - {source: serving, dest: stopping, conditions: front_must_stop, before: stop_front, why: a running front cannot be pointed at another cluster}
 
 reconcile:
-  - {source: waiting, actions: [look, await_start], why: the cluster may be available again}
-  - {source: forwarding, actions: [look, check_members, set_routes], why: members can move or fail}
-  - {source: serving, actions: [look, check_members, check_front], why: "members can move or fail, and the front can hang"}
-  - {source: stopping, actions: [look, kill_front], why: the front may ignore the signal to stop}
-  - {source: ended, actions: leave, why: nothing is left to do}
+  - {source: waiting, actions: [find_cluster, await_restart_delay], why: the cluster may be available again}
+  - {source: forwarding, actions: [find_cluster, check_members, set_routes], why: members can move or fail}
+  - {source: serving, actions: [find_cluster, check_members, check_front], why: "members can move or fail, and the front can hang"}
+  - {source: stopping, actions: [find_cluster, kill_front], why: the front may ignore the signal to stop}
+  - {source: ended, actions: exit_proxy, why: nothing is left to do}
 
 ignored:
   - {trigger: front_started, source: [serving, stopping], why: a successful start requires no action}

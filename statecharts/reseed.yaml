@@ -21,7 +21,7 @@ states:
 
 events:
   begun: Quorum is lost and a reseed is allowed, or the operator asks to roll back a running cluster.
-  ordered: The operator asks to continue the reseed, although unreachable members may still be serving.
+  operator_requested: The operator asks to continue the reseed, although unreachable members may still be serving.
   measured: Every member that responds has saved a snapshot, failed, or timed out.
   hold_unconfirmed: Some executors have not confirmed in time that etcd is stopped.
   copy_needed: The best candidate has no snapshot yet.
@@ -46,7 +46,7 @@ events:
 transitions:
   - {trigger: begun, source: [none, releasing], dest: holding, conditions: is_rollback, before: record_attempt, why: "the cluster was just backed up, and the last writes are saved after the members have stopped"}
   - {trigger: begun, source: [none, releasing], dest: measuring, before: record_attempt, why: "survivors are asked for new snapshots, even if some have not confirmed their release"}
-  - {trigger: ordered, source: [measuring, holding, copying, extending], before: record_operator_request, why: the operator accepts the risk from unreachable members}
+  - {trigger: operator_requested, source: [measuring, holding, copying, extending], before: record_operator_request, why: the operator accepts the risk from unreachable members}
 
   - {trigger: measured, source: measuring, dest: holding, why: "etcd is stopped only now, because it must be running to provide a snapshot"}
   - {trigger: hold_unconfirmed, source: holding, before: rule_out_unconfirmed, why: a member that might still vote is killed and cannot be a candidate}
@@ -73,8 +73,8 @@ transitions:
 
 impossible:
   - {trigger: begun, source: [measuring, holding, copying, extending, seeding], why: a reseed is already in progress}
-  - {trigger: ordered, source: [none, releasing], why: the request starts a new reseed instead}
-  - {trigger: ordered, source: seeding, why: "the request is rejected, or the seed member is abandoned first"}
+  - {trigger: operator_requested, source: [none, releasing], why: the request starts a new reseed instead}
+  - {trigger: operator_requested, source: seeding, why: "the request is rejected, or the seed member is abandoned first"}
   - {trigger: measured, source: [none, holding, copying, extending, seeding, releasing], why: no member was asked for a snapshot}
   - {trigger: [hold_unconfirmed, majority_intact, backup_preferred, copy_needed, extension_needed, seed_chosen], source: [none, measuring, copying, extending, seeding, releasing], why: a seed member is chosen only while all members are held}
   - {trigger: candidate_failed, source: [none, measuring, seeding, releasing], why: a seed member is chosen only while all members are held}

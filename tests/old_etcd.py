@@ -9,7 +9,7 @@ from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
-from etcdmesos.certificates.contents import DAY, of_application, serving
+from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
 from tests.real_etcd import PATIENCE, EtcdProcess, etcd_cluster
 from tests.waiting import until
 
@@ -48,7 +48,9 @@ def new_ca(folder: Path, name: str) -> Authority:
 
 def old_tls(folder: Path) -> tuple[tuple[str, ...], IdentityProvider]:
     """etcd's options for TLS with the CA old.crt, and a client with the common name root."""
-    contents = serving(of_application("root", time.time(), DAY, as_user=True), ["127.0.0.1"])
+    contents = with_server_hosts(
+        client_contents("root", time.time(), DAY, as_user=True), ["127.0.0.1"]
+    )
     issued = new_ca(folder, "old").issue(contents)
     (folder / "root.crt").write_bytes(issued.certificate)
     (folder / "root.key").write_bytes(issued.key)

@@ -47,4 +47,4 @@ def test_what_is_no_time(text: str) -> None:
 @given(st.sampled_from([0.1, 0.5, 1.0]) | st.integers(0, 10_000_000).map(float))
 def test_what_is_shown_is_read_as_the_same(seconds: float) -> None:
     """Defaults are shown so in -help."""
-    assert units.seconds(units.shown_seconds(seconds)) == seconds
+    assert units.seconds(units.format_in_whole_unit(seconds)) == seconds

@@ -23,7 +23,7 @@ from etcdmesos.adapters.certificates.authority import (
     private_pem,
     public_pem,
 )
-from etcdmesos.certificates.contents import DAY, of_scheduler
+from etcdmesos.certificates.contents import DAY, scheduler_contents
 
 HOST = "127.0.0.1"
 
@@ -87,7 +87,7 @@ def tls_front(
     made, key = new_authority(now - DAY, now + DAY), new_key()
     Path(names[0]).write_bytes(made.certificate)
     Path(names[1]).write_bytes(made.key)
-    contents = of_scheduler(places=places, now=now, lifetime=DAY)
+    contents = scheduler_contents(hosts=places, now=now, lifetime=DAY)
     Path(names[2]).write_bytes(Authority.read(*names[:2]).sign(public_pem(key), contents))
     Path(names[3]).write_bytes(private_pem(key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

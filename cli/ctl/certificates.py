@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 from etcdmesos.certificates.contents import (
     CA_LIFETIME,
     CLIENT_LIFETIME,
-    CLOCKS_APART,
+    CLOCK_SKEW_SECONDS,
     DAY,
-    of_application,
-    serving,
+    client_contents,
+    with_server_hosts,
 )
 from etcdmesos.cli import flags as f
 from etcdmesos.client.admin import Client
@@ -78,7 +78,7 @@ def ca(_client: Client, values: Values, output: Output) -> None:
     now = _now()
     if (until := now + _valid_for(values)) >= YEAR_10000:
         raise BadUsage("-valid-for must end before the year 10000")
-    made = new_authority(now - CLOCKS_APART, until)
+    made = new_authority(now - CLOCK_SKEW_SECONDS, until)
     _write_both(certificate, key, made)
     told = {"ca_cert_file": str(certificate), "ca_key_file": str(key)}
     lines = [
@@ -98,9 +98,9 @@ def client_cert(_client: Client, values: Values, output: Output) -> None:
 
     name = values["name"]
     now = _now()
-    contents = of_application(name, now, _valid_for(values), as_user=values["as_user"])
+    contents = client_contents(name, now, _valid_for(values), as_user=values["as_user"])
     if values["serves"]:
-        contents = serving(contents, map(str.strip, values["serves"].split(",")))
+        contents = with_server_hosts(contents, map(str.strip, values["serves"].split(",")))
     signing = Authority.read(values["ca_cert_file"], values["ca_key_file"])
     if signing.until <= now:
         raise EtcdMesosError(f"{values['ca_cert_file']} expired on {_day(signing.until)}")

@@ -9,7 +9,7 @@ from typing import Any
 
 from etcdmesos.adapters import moments
 from etcdmesos.backups.browsing import Gap, Period, Start
-from etcdmesos.backups.keys import shown
+from etcdmesos.backups.keys import key_text
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.client.admin import Client
@@ -74,7 +74,7 @@ def _period(client: Client, values: Values) -> Period:
 
 def _print(change: Change, output: Output, *, with_value: bool, first: bool) -> None:
     revision, entry, kind = change.revision, change.entry, "delete" if change.deleted else "put"
-    at, text = iso_ms(revision.at), shown(entry.key)
+    at, text = iso_ms(revision.at), key_text(entry.key)
     body = {"type": kind, "time": at, "revision": revision.number, **_bytes("key", entry.key)}
     if entry.lease:
         body["lease"] = f"{entry.lease % 2**64:016x}"
@@ -88,7 +88,7 @@ def _print(change: Change, output: Output, *, with_value: bool, first: bool) -> 
 
 def _bytes(name: str, content: bytes) -> dict[str, str]:
     """`content` as text, and also in base64 if it is not UTF-8."""
-    text = shown(content)
+    text = key_text(content)
     if text.encode() == content:
         return {name: text}
     return {name: text, f"{name}_base64": base64.b64encode(content).decode()}

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.backups.keys import MOST_NAMED, Names, names_of, shown
+from etcdmesos.backups.keys import MAX_KEYS_PRINTED, Names, key_names_json, key_text
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
@@ -46,14 +46,14 @@ class ProgressPrinter:
 
 
 def keys_json(names: KeyNames) -> dict[str, Any]:
-    return names_of(Names(names.count, list(names.first)))
+    return key_names_json(Names(names.count, list(names.first)))
 
 
 def named_keys(names: KeyNames, what: str, colour: str = YELLOW) -> Iterator[Line]:
     if not names.count:
         return
     yield Line(f"{what}: {names.count}", colour)
-    for key in names.first[:MOST_NAMED]:
-        yield Line(f"  {shown(key)}")
-    if names.count > MOST_NAMED:
-        yield Line(f"  … and {names.count - MOST_NAMED} more (-output=json)")
+    for key in names.first[:MAX_KEYS_PRINTED]:
+        yield Line(f"  {key_text(key)}")
+    if names.count > MAX_KEYS_PRINTED:
+        yield Line(f"  … and {names.count - MAX_KEYS_PRINTED} more (-output=json)")

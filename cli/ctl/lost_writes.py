@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from etcdmesos.backups.keys import shown
+from etcdmesos.backups.keys import key_text
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.client.admin import Client
@@ -76,7 +76,7 @@ def _check_flags(values: Values) -> None:
 
 def _described(write: LostWrite) -> dict[str, Any]:
     return {
-        "key": shown(write.key),
+        "key": key_text(write.key),
         "write": "delete" if write.deleted else "put",
         "revision": write.revision,
         "lease": write.leased,

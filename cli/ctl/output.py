@@ -20,7 +20,7 @@ from attrs import frozen
 
 from etcdmesos.cli.logs import complain, say
 from etcdmesos.units import duration
-from etcdmesos.untrusted_text import cut, printable
+from etcdmesos.untrusted_text import printable, truncate_text
 
 Values = Mapping[str, Any]
 
@@ -164,7 +164,9 @@ def table(
     if width is not None:
         widths = _narrowed(widths, map(_least, cells), width - len(GAP) * (len(widths) - 1))
     return "\n".join(
-        GAP.join(cut(cell, n).ljust(n) for cell, n in zip(line, widths, strict=True)).rstrip()
+        GAP.join(
+            truncate_text(cell, n).ljust(n) for cell, n in zip(line, widths, strict=True)
+        ).rstrip()
         for line in lines
     )
 
@@ -188,7 +190,11 @@ def _least(column: Sequence[str]) -> int:
         return full
     different = len(set(column))
     return next(
-        (n for n in range(NARROWEST, full) if len({cut(one, n) for one in column}) == different),
+        (
+            n
+            for n in range(NARROWEST, full)
+            if len({truncate_text(one, n) for one in column}) == different
+        ),
         full,
     )
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
 from etcdmesos.client.status import LEADER
-from etcdmesos.cluster.status.entry import step_in_words
+from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.units import duration
 
 from .output import Line, age, for_pasting, table, wrapped
@@ -61,7 +61,7 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
     absolute, so that the lines change only when something happens."""
     if "verdict" not in status:
         yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
-        yield from [Line(step_in_words(status["under_way"]))] if status["under_way"] else []
+        yield from [Line(describe_current_step(status["under_way"]))] if status["under_way"] else []
         return
     yield _headline(status, now)
     if (following := status["next"]) is not None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.untrusted_text import decoded
+from etcdmesos.untrusted_text import decode_text_file
 
 log = logging.getLogger(__name__)
 
@@ -27,7 +27,7 @@ def read_secret(flag: str, path: str, advice: str = "") -> str:
     would silently turn authentication off.
     """
     try:
-        text = decoded(Path(path).read_bytes()).strip()
+        text = decode_text_file(Path(path).read_bytes()).strip()
     except FileNotFoundError as error:
         raise BadUsage(f"-{flag}={path}: {error.strerror}; {advice}".rstrip("; ")) from None
     except OSError as error:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from etcdmesos.backups.changes import BadSegment, Revision, extent_order
-from etcdmesos.backups.log import Log, Mark, path_of
+from etcdmesos.backups.log import Log, Mark, segment_path
 from etcdmesos.backups.log_folders import LogListing, SegmentRef
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.repository import RepositoryView
@@ -38,7 +38,7 @@ class Period:
             return False
         return revision > until.revision if until.revision else at > (until.time or math.inf)
 
-    def has(self, revision: int, at: float) -> bool:
+    def contains(self, revision: int, at: float) -> bool:
         """Return whether `revision`, written at the Unix time `at`, is within the period."""
         return not (self.begins_after(revision, at) or self.ends_before(revision, at))
 
@@ -74,7 +74,7 @@ class Excerpt:
     """Where the log ends."""
 
 
-def excerpts(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
+def excerpts_for_period(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
     """Return the parts of the log that cover `period`, oldest first.
 
     They come from the installation `origin`, and from the installations that it was restored from.
@@ -111,7 +111,7 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
     `first` says whether this is the oldest excerpt.  A damaged segment is reported as a gap, unless
     an overlapping segment has its revisions.  Raises TargetFailed and NoKey.
     """
-    if period.has(excerpt.start.revision, excerpt.start.at):
+    if period.contains(excerpt.start.revision, excerpt.start.at):
         yield Start(mark=excerpt.start, first=first)
     read_up_to = excerpt.start
     damage = ""
@@ -127,11 +127,13 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
             try:
                 revisions = iter(excerpt.log.read(ref).revisions)
             except BadSegment as error:
-                damage = damage or f"{path_of(ref.folder, extent)} {error}"
+                damage = damage or f"{segment_path(ref.folder, extent)} {error}"
                 continue
         yield from _gap_between(read_up_to, start, damage, period)
         for revision in revisions:
-            if revision.number > read_up_to.revision and period.has(revision.number, revision.at):
+            if revision.number > read_up_to.revision and period.contains(
+                revision.number, revision.at
+            ):
                 yield revision
         if end.revision > read_up_to.revision:
             damage = ""

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Iterator
 
 from etcdmesos.backups.changes import (
-    LARGEST_BYTES,
+    MAX_SEGMENT_BYTES,
     BadSegment,
     Extent,
     Revision,
@@ -62,7 +62,7 @@ def decode_stream(cluster_id: str, blocks: Iterable[bytes]) -> Iterator[Revision
         pending += block
         while len(pending) >= _HEADER.size:
             after, last, length = _HEADER.unpack_from(pending)
-            if length > LARGEST_BYTES:
+            if length > MAX_SEGMENT_BYTES:
                 raise BadSegment("is damaged: its length is wrong")
             if len(pending) < (end := _HEADER.size + length):
                 break

@@ -59,7 +59,7 @@ class Ttl(NamedTuple):
     seconds: int
 
 
-def by_revision(ttls: Iterable[Ttl]) -> dict[int, dict[int, int]]:
+def ttls_by_revision(ttls: Iterable[Ttl]) -> dict[int, dict[int, int]]:
     """Group the TTLs as {revision: {lease ID: seconds}}."""
     grouped: dict[int, dict[int, int]] = {}
     for revision, lease, seconds in ttls:
@@ -77,9 +77,9 @@ class ClockStep(NamedTuple):
     seconds: float
 
 
-SEGMENT = ".seg"
+SEGMENT_SUFFIX = ".seg"
 """The suffix of a segment's file."""
-LARGEST_BYTES = 512 * 1024 * 1024
+MAX_SEGMENT_BYTES = 512 * 1024 * 1024
 """No valid segment is larger than this, so a larger file is not read into memory."""
 _NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
 
@@ -106,10 +106,10 @@ class Extent:
         """Return the name of the segment's file."""
         times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
         flags = "-resumed" * self.resumed + "-closed" * self.closed
-        return f"{self.after}-{self.last}-{times}{flags}{SEGMENT}"
+        return f"{self.after}-{self.last}-{times}{flags}{SEGMENT_SUFFIX}"
 
     @classmethod
-    def of_file(cls, file: str) -> Extent | None:
+    def from_file_name(cls, file: str) -> Extent | None:
         """Parse a segment's file name.  Return None if `file` is not a valid one."""
         match = _NAME.fullmatch(file)
         if match is None:
@@ -151,7 +151,7 @@ class Segment:
     """The jump of the system clock that was in effect when the segment was made, if any."""
 
 
-class Missed(EtcdMesosError):
+class RevisionCompacted(EtcdMesosError):
     """A member cannot send the next revision, as it has compacted it."""
 
 

@@ -14,7 +14,7 @@ from attrs import asdict, field, frozen, validators
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.units import YEAR_10000, iso
 
-DRILL = ".drill"
+DRILL_SUFFIX = ".drill"
 """The suffix of the file with a drill's result."""
 
 
@@ -69,7 +69,7 @@ class Drill:
         return f"{outcome} in {self.seconds:.1f} s, and {hash_text}{log_warning}"
 
 
-def described(drill: Drill | None) -> dict[str, Any] | None:
+def drill_json(drill: Drill | None) -> dict[str, Any] | None:
     """Return `drill` as the HTTP API and etcd-mesos-ctl show it."""
     if drill is None:
         return None

@@ -19,7 +19,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.units import iso, iso_ms
 
 
-def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
+def merge_extents(extents: Iterable[Extent]) -> tuple[Extent, ...]:
     """Merge segments, which may overlap, into runs without a gap.  Return the oldest first."""
     runs: list[list[Extent]] = []
     last = -1
@@ -42,10 +42,10 @@ def _join_run(run: Sequence[Extent]) -> Extent:
 
 def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
     """Return the run without a gap that continues a snapshot of `revision`, or None."""
-    return next((run for run in merged(extents) if run.after <= revision <= run.last), None)
+    return next((run for run in merge_extents(extents) if run.after <= revision <= run.last), None)
 
 
-def reach(extents: Iterable[Extent], revision: int) -> int:
+def last_reachable_revision(extents: Iterable[Extent], revision: int) -> int:
     """Return the newest revision to which `extents` can extend a snapshot of `revision`."""
     run = run_from(extents, revision)
     return revision if run is None else run.last
@@ -67,7 +67,7 @@ class Window:
         times = f"{iso_ms(self.since)} to {iso_ms(self.until)}"
         return f"{times} (revisions {self.first} to {self.last})"
 
-    def described(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, Any]:
         """Return the window as the HTTP API shows it, with times rounded inwards to seconds."""
         return {
             "since": iso(min(self.since + 0.999, self.until)),
@@ -87,7 +87,7 @@ class Coverage:
 
     def __init__(self, bases: Iterable[Manifest], extents: Iterable[Extent]) -> None:
         """`bases` are the backups at which a window may begin."""
-        self.runs = merged(extents)
+        self.runs = merge_extents(extents)
         self._bases = sorted(bases, key=attrgetter("revision"))
         # A backup's date is too late if the clock was ahead then, so later backups limit it.
         dates = (base.taken_at for base in reversed(self._bases))
@@ -98,7 +98,7 @@ class Coverage:
 
         Each run that contains a backup has one window, from its oldest backup to its end.
         """
-        for run in merged((*self.runs, *extra_extents)):
+        for run in merge_extents((*self.runs, *extra_extents)):
             index = bisect_left(self._bases, run.after, key=attrgetter("revision"))
             if index < len(self._bases) and (base := self._bases[index]).revision <= run.last:
                 yield Window(
@@ -135,7 +135,7 @@ def coverage(
 _MAX_WINDOWS_SHOWN = 3
 
 
-def described(windows: Sequence[Window]) -> str:
+def describe_windows(windows: Sequence[Window]) -> str:
     """Describe the newest restorable windows, as a clause for a message."""
     if not windows:
         return "there is no change log, so only whole backups can be restored"

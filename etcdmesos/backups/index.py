@@ -13,7 +13,7 @@ from collections.abc import Mapping
 INDEX = "manifests.gz"
 """The name of the index file."""
 FORMAT = 1
-LARGEST_BYTES = 128 * 1024 * 1024
+MAX_INDEX_BYTES = 128 * 1024 * 1024
 _GZIP_WBITS = 16 + zlib.MAX_WBITS
 
 
@@ -29,7 +29,7 @@ def decode(data: bytes) -> dict[str, bytes]:
     format."""
     stream = zlib.decompressobj(_GZIP_WBITS)
     try:
-        document = json.loads(stream.decompress(data, LARGEST_BYTES))
+        document = json.loads(stream.decompress(data, MAX_INDEX_BYTES))
         if not stream.eof or document["format"] != FORMAT:
             return {}
         return {name: text.encode("latin-1") for name, text in document["files"].items()}

@@ -30,7 +30,7 @@ class Installation:
             for timeline in timelines(evolve(catalogue, backups=own_backups))
         }
 
-    def of_cluster(self, cluster_id: str) -> tuple[Manifest, ...]:
+    def backups_of_cluster(self, cluster_id: str) -> tuple[Manifest, ...]:
         """Return the backups of the etcd cluster with this ID, newest first."""
         timeline = self._timelines.get(cluster_id)
         return () if timeline is None else timeline.backups

@@ -41,28 +41,28 @@ class Kind(enum.Enum):
 class Difference:
     """One key's entry in the backup, and its entry in the cluster."""
 
-    wanted: Entry | None
+    in_backup: Entry | None
     """The entry in the backup; None if the backup lacks the key."""
-    present: Entry | None
+    in_cluster: Entry | None
     """The entry in the cluster; None if the cluster lacks the key."""
 
     @property
     def key(self) -> bytes:
-        entry = self.wanted or self.present
+        entry = self.in_backup or self.in_cluster
         assert entry is not None
         return entry.key
 
     @property
     def kind(self) -> Kind:
         """Return what has happened to the key since the backup."""
-        if self.wanted is None:
+        if self.in_backup is None:
             return Kind.NEW
-        return Kind.DELETED if self.present is None else Kind.CHANGED
+        return Kind.DELETED if self.in_cluster is None else Kind.CHANGED
 
     @property
     def revision(self) -> int:
         """Return the revision at which the cluster last wrote the key; 0 if it lacks the key."""
-        return self.present.revision if self.present is not None else 0
+        return self.in_cluster.revision if self.in_cluster is not None else 0
 
     @property
     def lease(self) -> int:
@@ -71,21 +71,21 @@ class Difference:
         The key keeps its current lease if it also had a lease in the backup.  The backup's own
         lease is never used: it may have expired, and no client would keep it alive.
         """
-        had_lease = self.wanted is not None and self.wanted.lease
-        return self.present.lease if had_lease and self.present is not None else 0
+        had_lease = self.in_backup is not None and self.in_backup.lease
+        return self.in_cluster.lease if had_lease and self.in_cluster is not None else 0
 
     @property
     def leased(self) -> bool:
         """Return whether the key had a lease in the backup, or has one now."""
-        return any(entry is not None and entry.lease for entry in (self.wanted, self.present))
+        return any(entry is not None and entry.lease for entry in (self.in_backup, self.in_cluster))
 
     @property
     def loses_lease(self) -> bool:
         """Return whether the key had a lease in the backup, and is restored without one."""
-        return self.wanted is not None and self.wanted.lease != 0 and not self.lease
+        return self.in_backup is not None and self.in_backup.lease != 0 and not self.lease
 
 
-def as_wanted(wanted: Entry | None, present: Entry | None) -> bool:
+def matches_backup(wanted: Entry | None, present: Entry | None) -> bool:
     """Return whether the cluster's entry `present` needs no restore to match the backup's `wanted`.
 
     The values must be equal, and the key must not have gained a lease.  Other differences in the
@@ -99,7 +99,7 @@ def as_wanted(wanted: Entry | None, present: Entry | None) -> bool:
 def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference | None]:
     """Yield a Difference for each key that differs from the backup, and None for each other key."""
     for pair in pairs(backup, cluster):
-        yield None if as_wanted(pair.wanted, pair.present) else pair
+        yield None if matches_backup(pair.in_backup, pair.in_cluster) else pair
 
 
 def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference]:
@@ -113,13 +113,13 @@ def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Differe
     present = next(cluster_entries, None)
     while wanted is not None or present is not None:
         if present is None or (wanted is not None and wanted.key < present.key):
-            yield Difference(wanted=wanted, present=None)
+            yield Difference(in_backup=wanted, in_cluster=None)
             wanted = next(backup_entries, None)
         elif wanted is None or present.key < wanted.key:
-            yield Difference(wanted=None, present=present)
+            yield Difference(in_backup=None, in_cluster=present)
             present = next(cluster_entries, None)
         else:
-            yield Difference(wanted=wanted, present=present)
+            yield Difference(in_backup=wanted, in_cluster=present)
             wanted = next(backup_entries, None)
             present = next(cluster_entries, None)
 
@@ -131,12 +131,12 @@ BATCH_BYTES = 512 * 1024
 MiB by default."""
 MAX_KEYS_REMEMBERED = 1000
 """The most keys of each kind that a result remembers."""
-MOST_NAMED = 20
+MAX_KEYS_PRINTED = 20
 """The most keys of each kind that are printed as text.  JSON and YAML have more."""
 
 
 @frozen(kw_only=True)
-class Wanted:
+class KeyRestoreOptions:
     """The operator's options for a restore of some keys."""
 
     prefix: bytes
@@ -152,7 +152,7 @@ class Wanted:
 
     def protects(self, difference: Difference) -> bool:
         """Return whether the key must be skipped, because its lease suggests that it is a lock."""
-        if difference.present is not None and difference.present.lease:
+        if difference.in_cluster is not None and difference.in_cluster.lease:
             return not self.overwrite_leased
         return difference.loses_lease and self.skip_leased
 
@@ -171,12 +171,12 @@ class Names:
             self.first.append(key)
 
 
-def names_of(names: Names) -> dict[str, Any]:
+def key_names_json(names: Names) -> dict[str, Any]:
     """Return the count and the first keys in a form for JSON."""
-    return {"count": names.count, "first": [shown(key) for key in names.first]}
+    return {"count": names.count, "first": [key_text(key) for key in names.first]}
 
 
-def shown(key: bytes) -> str:
+def key_text(key: bytes) -> str:
     """Return `key` as text, with escapes for bytes that are not UTF-8."""
     return key.decode(errors="backslashreplace")
 
@@ -195,7 +195,7 @@ class Progress:
     """Keys that were restored without the lease that they had."""
     skipped: Names = Factory(Names)
     """Keys that were skipped because they had or have a lease."""
-    left: Names = Factory(Names)
+    changed_meanwhile: Names = Factory(Names)
     """Keys that were skipped because a client changed them during the restore."""
     too_large: Names = Factory(Names)
     """Keys that were skipped because etcd rejects a value of their size."""
@@ -208,14 +208,14 @@ class Progress:
     @property
     def seen(self) -> int:
         """Return how many keys have been handled so far."""
-        not_written = self.skipped.count + self.left.count + self.too_large.count
+        not_written = self.skipped.count + self.changed_meanwhile.count + self.too_large.count
         return self.same + self.done.total() + self.newer + not_written
 
 
-def due(
+def keys_to_write(
     backup: Iterable[Entry],
     cluster: Iterable[Entry],
-    options: Wanted,
+    options: KeyRestoreOptions,
     progress: Progress,
     start_revision: int,
 ) -> Iterator[Difference]:
@@ -231,7 +231,7 @@ def due(
         elif options.protects(difference):
             progress.skipped.add(difference.key)
         elif difference.revision > start_revision:
-            progress.left.add(difference.key)
+            progress.changed_meanwhile.add(difference.key)
         else:
             yield difference
 
@@ -244,7 +244,7 @@ def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
         # etcd also loads the present value, to compare its revision.
         value_bytes = max(
             len(entry.value)
-            for entry in (difference.wanted, difference.present)
+            for entry in (difference.in_backup, difference.in_cluster)
             if entry is not None
         )
         if batch and (len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES):

@@ -58,7 +58,7 @@ def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
 
 def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
     """Collect the facts about the installation `origin` that the rules need."""
-    timelines = repository.of_origin(origin)
+    timelines = repository.timelines_of(origin)
     log = repository.log(timelines[0])
     branch = timelines[-1].branch
     end = log.end()

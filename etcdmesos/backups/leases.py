@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from etcdmesos.backups.keys import MOST_NAMED, Entry, Names, as_wanted, pairs, shown
-from etcdmesos.untrusted_text import cut_name, printable
+from etcdmesos.backups.keys import MAX_KEYS_PRINTED, Entry, Names, key_text, matches_backup, pairs
+from etcdmesos.untrusted_text import printable, truncate_name
 
 EFFECTS = {
     "overwritten": "get an earlier value (a former holder may take over)",
@@ -28,25 +28,25 @@ def leased_changes(
     """
     changes = {effect: Names() for effect in EFFECTS}
     for pair in pairs(backup, cluster):
-        omitted = without_leased and pair.wanted is not None and pair.wanted.lease
-        restored = None if omitted else pair.wanted
-        if not pair.leased or as_wanted(restored, pair.present):
+        omitted = without_leased and pair.in_backup is not None and pair.in_backup.lease
+        restored = None if omitted else pair.in_backup
+        if not pair.leased or matches_backup(restored, pair.in_cluster):
             continue
         if restored is None:
             changes["deleted"].add(pair.key)
         else:
-            changes["created" if pair.present is None else "overwritten"].add(pair.key)
+            changes["created" if pair.in_cluster is None else "overwritten"].add(pair.key)
     return changes
 
 
-def describe(changes: Mapping[str, Names]) -> Iterator[str]:
+def describe_leased_changes(changes: Mapping[str, Names]) -> Iterator[str]:
     """Yield the lines that show the result of `leased_changes` to an operator."""
     if not any(names.count for names in changes.values()):
         yield "no leased key would change"
     for effect, names in changes.items():
         if names.count:
             yield f"leased keys that would {EFFECTS[effect]}: {names.count}"
-        for key in names.first[:MOST_NAMED]:
-            yield f"  {printable(cut_name(shown(key)))}"
-        if names.count > MOST_NAMED:
-            yield f"  … and {names.count - MOST_NAMED} more"
+        for key in names.first[:MAX_KEYS_PRINTED]:
+            yield f"  {printable(truncate_name(key_text(key)))}"
+        if names.count > MAX_KEYS_PRINTED:
+            yield f"  … and {names.count - MAX_KEYS_PRINTED} more"

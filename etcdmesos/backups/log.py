@@ -14,20 +14,20 @@ from attrs import evolve
 
 from etcdmesos.backups import history, times
 from etcdmesos.backups.changes import (
-    SEGMENT,
+    SEGMENT_SUFFIX,
     BadSegment,
     Extent,
     Revision,
     Segment,
     Ttl,
     Users,
-    by_revision,
     extent_order,
+    ttls_by_revision,
 )
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.log_folders import LogFolders, LogListing, SegmentRef
-from etcdmesos.backups.manifest import LOG, Manifest, NoKey
-from etcdmesos.backups.source import Unsound
+from etcdmesos.backups.manifest import LOG_SUFFIX, Manifest, NoKey
+from etcdmesos.backups.source import DamagedBackup
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.units import iso_ms
 
@@ -48,7 +48,7 @@ class Segments(Protocol):
         ...
 
 
-class LogBroken(Unsound):
+class LogBroken(DamagedBackup):
     """A segment is damaged or missing; `last` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
@@ -65,9 +65,9 @@ class Mark(NamedTuple):
     at: float
 
 
-def path_of(folder: str, extent: Extent) -> str:
+def segment_path(folder: str, extent: Extent) -> str:
     """Return the path of a segment, relative to the repository."""
-    return f"{folder}{LOG}/{extent.file}"
+    return f"{folder}{LOG_SUFFIX}/{extent.file}"
 
 
 class Log:
@@ -100,7 +100,7 @@ class Log:
         self._headers: dict[SegmentRef, Segment | None] = {}
         """Cached segments without their revisions; None for a segment that cannot be read."""
 
-    def note_idle(self, revision: int, until: float) -> None:
+    def extend_idle_period(self, revision: int, until: float) -> None:
         """Extend the log in memory to say that the cluster still had `revision` at `until`.
 
         An idle cluster stores segments rarely, so the stored log may end earlier.
@@ -151,13 +151,13 @@ class Log:
         )
         return _windows([backup for backup in backups if backup.name not in unusable], segments)
 
-    def reach(self, after: int, until: float = math.inf) -> int:
+    def last_reachable_revision(self, after: int, until: float = math.inf) -> int:
         """Return the newest revision to which the log extends a snapshot of revision `after`.
 
         Segments beyond the revision `until` may be ignored.
         """
         segments = self.by_revision(after, until).segments
-        return history.reach((extent for extent, _ in segments), after)
+        return history.last_reachable_revision((extent for extent, _ in segments), after)
 
     def end(self) -> Mark:
         """Return the newest revision that the cluster is known to have had, even beyond a gap."""
@@ -173,7 +173,7 @@ class Log:
         gap means that a segment was lost.  The result then lies beyond that gap, so that the
         restore fails instead of silently losing writes.
         """
-        reachable = self.reach(after)
+        reachable = self.last_reachable_revision(after)
         beyond_gap = [
             ref for ref in self.by_revision(after).segments if ref.extent.after > reachable
         ]
@@ -205,7 +205,7 @@ class Log:
         backup = self._backup_before(after)
         folder = (next_segment and next_segment.folder) or (backup.name if backup else "*")
         gap_end = next_segment.extent.after if next_segment else until
-        name = f"{folder}{LOG}/{after}-{gap_end}-*{SEGMENT}"
+        name = f"{folder}{LOG_SUFFIX}/{after}-{gap_end}-*{SEGMENT_SUFFIX}"
         return LogBroken(name, fault, after, self._last_seen_at(after))
 
     def _backup_before(self, revision: int) -> Manifest | None:
@@ -250,7 +250,7 @@ class Log:
                 raise self.gap_error(after, until)
             segment = self._read_first_intact(candidates, after)
             segment_start = segment.extent.after
-            late_ttls = by_revision(self._late_ttls(segment, [*candidates, *upcoming]))
+            late_ttls = ttls_by_revision(self._late_ttls(segment, [*candidates, *upcoming]))
             for revision in segment.revisions[after - segment_start : until - segment_start]:
                 ttls = late_ttls.get(revision.number)
                 yield revision.with_ttls(ttls) if ttls else revision
@@ -283,7 +283,7 @@ class Log:
             try:
                 return self.read(ref)
             except BadSegment as error:
-                faults.append((path_of(ref.folder, ref.extent), str(error)))
+                faults.append((segment_path(ref.folder, ref.extent), str(error)))
         raise LogBroken(*faults[0], after, self._last_seen_at(after))
 
     def _read_intact(self, choices: Iterable[SegmentRef]) -> Iterator[Segment]:

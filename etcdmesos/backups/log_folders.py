@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from etcdmesos.backups.changes import Extent
-from etcdmesos.backups.manifest import Manifest, sequence_of
+from etcdmesos.backups.manifest import Manifest, backup_name_order
 
 NEIGHBOUR_FOLDERS = 2
 """A query also lists this many folders on each side of its range."""
@@ -48,7 +48,7 @@ class LogFolders:
         """`orphans` are the folders without a backup.  `list_folders` returns each one's
         extents."""
         self._backups = sorted(
-            backups, key=lambda backup: (backup.revision, sequence_of(backup.name))
+            backups, key=lambda backup: (backup.revision, backup_name_order(backup.name))
         )
         self._revisions = [backup.revision for backup in self._backups]
         self._folders = _folders_by_backup(self._backups, orphans)
@@ -112,10 +112,12 @@ def _folders_by_backup(backups: Sequence[Manifest], orphans: Iterable[str]) -> l
     archived thousands of backups.
     """
     folders = [[] if backup.survivor else [backup.name] for backup in backups] or [[]]
-    by_sequence = sorted((sequence_of(backup.name), index) for index, backup in enumerate(backups))
+    by_sequence = sorted(
+        (backup_name_order(backup.name), index) for index, backup in enumerate(backups)
+    )
     before_first: list[str] = []
-    for orphan in sorted(orphans, key=sequence_of):
-        position = bisect_left(by_sequence, (sequence_of(orphan), 0))
+    for orphan in sorted(orphans, key=backup_name_order):
+        position = bisect_left(by_sequence, (backup_name_order(orphan), 0))
         (folders[by_sequence[position - 1][1]] if position else before_first).append(orphan)
     folders[0] += before_first[-MAX_EMPTY_FOLDERS:]
     return folders

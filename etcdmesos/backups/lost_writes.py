@@ -31,8 +31,8 @@ def lost_writes(
     `former` and `cluster` must both be sorted by key.
     """
     for difference in filter(None, differences(former, cluster)):
-        in_former = difference.wanted
-        in_cluster = difference.present
+        in_former = difference.in_backup
+        in_cluster = difference.in_cluster
         if in_former is None:
             # If the key existed at `base`, the former member has deleted it.
             if in_cluster is not None and in_cluster.created <= base:

@@ -23,9 +23,9 @@ from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.users import Users
 from etcdmesos.units import YEAR_10000
 
-SNAPSHOT = ".db"
-MANIFEST = ".json"
-LOG = ".log"
+SNAPSHOT_SUFFIX = ".db"
+MANIFEST_SUFFIX = ".json"
+LOG_SUFFIX = ".log"
 """The suffix of the folder with the segments of the change log that follow a backup."""
 
 _NAME = re.compile(
@@ -55,22 +55,22 @@ def origin_of(framework_id: str) -> str:
     return hashlib.sha256(framework_id.encode()).hexdigest()[:8]
 
 
-def name_of(stamp: str, origin: str, generation: int, epoch: int) -> str:
+def make_backup_name(stamp: str, origin: str, generation: int, epoch: int) -> str:
     """Build a backup's name.  `stamp` is a UTC time such as 20261122T204500Z, so names sort by
     time."""
     name = f"{stamp}-{origin}-g{generation}-e{epoch}"
-    if not is_name(name):
+    if not is_backup_name(name):
         raise ValueError(f"not the name of a backup: {name!r}")
     return name
 
 
-def is_name(text: str) -> bool:
+def is_backup_name(text: str) -> bool:
     """Return whether `text` is a valid name for a backup."""
     return _NAME.fullmatch(text) is not None
 
 
 @lru_cache(maxsize=4096)
-def parts_of(name: str) -> NameParts:
+def parse_backup_name(name: str) -> NameParts:
     """Split a backup's name into its parts.  All parts are empty or 0 if the name is invalid."""
     match = _NAME.fullmatch(name)
     if match is None:
@@ -85,19 +85,19 @@ def parts_of(name: str) -> NameParts:
 
 def origin_in(name: str) -> str:
     """Return the origin (the framework's hash) in a backup's name, or "" if the name is invalid."""
-    return parts_of(name).origin
+    return parse_backup_name(name).origin
 
 
 def generation_in(name: str) -> int:
     """Return the cluster's generation in a backup's name, or 0 if the name is invalid."""
-    return parts_of(name).generation
+    return parse_backup_name(name).generation
 
 
-def stem(file: str, suffix: str) -> str:
+def backup_name_of_file(file: str, suffix: str) -> str:
     """Return the backup that `file` belongs to, or "" unless it is a backup's name plus
     `suffix`."""
     name = file.removesuffix(suffix)
-    return name if file.endswith(suffix) and is_name(name) else ""
+    return name if file.endswith(suffix) and is_backup_name(name) else ""
 
 
 FORMAT = 1
@@ -329,14 +329,14 @@ def is_newer(name: str, than: str) -> bool:
     A name has no revision, but each scheduler has a higher epoch than the one before.  Backups of
     different frameworks are compared by date.
     """
-    parts = parts_of(name)
-    other_parts = parts_of(than)
+    parts = parse_backup_name(name)
+    other_parts = parse_backup_name(than)
     if parts.origin != other_parts.origin:
         return parts.stamp > other_parts.stamp
-    return sequence_of(name) > sequence_of(than)
+    return backup_name_order(name) > backup_name_order(than)
 
 
-def sequence_of(name: str) -> tuple[int, int, str]:
+def backup_name_order(name: str) -> tuple[int, int, str]:
     """Return the key that sorts the names of one framework's backups, oldest first."""
-    parts = parts_of(name)
+    parts = parse_backup_name(name)
     return parts.generation, parts.epoch, parts.stamp

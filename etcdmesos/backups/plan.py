@@ -14,13 +14,13 @@ from typing import NamedTuple
 from attrs import evolve, field, frozen
 
 from etcdmesos.backups import history
-from etcdmesos.backups.changes import SEGMENT, Users
+from etcdmesos.backups.changes import SEGMENT_SUFFIX, Users
 from etcdmesos.backups.latest import contenders
 from etcdmesos.backups.log import Log, LogBroken, Mark
 from etcdmesos.backups.manifest import Manifest, is_blank, is_newer, newest_first, origin_in
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.repository import NO_SEGMENTS, RepositoryView
-from etcdmesos.backups.source import NO_WHOLE, NoSuchBackup, Source, Unsound
+from etcdmesos.backups.source import BROKEN_BACKUP_REASON, DamagedBackup, NoSuchBackup, Source
 from etcdmesos.backups.timelines import Timeline
 from etcdmesos.units import iso
 
@@ -48,7 +48,7 @@ class Request:
     damage."""
     with_log: bool = True
     """Whether the newest backup is extended with its log if the source gives no moment."""
-    living: bool = False
+    into_running_cluster: bool = False
     """Whether the restore goes into a running cluster.  Without the log, it then skips backups that
     were taken before a restore of some keys, if their cluster has others.  Otherwise repeating that
     restore would restore the mistake."""
@@ -70,7 +70,7 @@ class Plan:
     """The users at that time; None if they are not known."""
     closed: bool = False
     """Whether the cluster was closed at that revision, so that it had no later writes."""
-    stepped: bool = False
+    time_uncertain: bool = False
     """Whether `at` is uncertain, because the scheduler's clock jumped."""
 
 
@@ -92,7 +92,7 @@ def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     log = _log_after(repository, base)
     if not with_log:
         return Plan(base=base, log=log, at=base.taken_at)
-    segment_refused = any(file.endswith(SEGMENT) for file in request.refused)
+    segment_refused = any(file.endswith(SEGMENT_SUFFIX) for file in request.refused)
     return _plan_to_log_end(base, log, stop_at_damage=segment_refused)
 
 
@@ -134,7 +134,7 @@ def _candidate_origins(repository: RepositoryView, request: Request) -> list[str
 def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
     """Return the manifest of the backup `name`.  Raises Unsound or NoSuchBackup."""
     if name in repository.catalogue.broken:
-        raise Unsound(name, NO_WHOLE)
+        raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     for backup in repository.catalogue.backups:
         if backup.name == name:
             return backup
@@ -162,11 +162,11 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
             origin_in(name) == origin if request.origin else origin_in(name) not in other_origins
         )
         if relevant and name not in request.refused and not (base and is_newer(base.name, name)):
-            raise Unsound(name, NO_WHOLE)
+            raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     if base is None:
         raise _no_backup_error(repository, request)
     if drill := repository.failed.get(base.name):
-        raise Unsound(base.name, drill.result)
+        raise DamagedBackup(base.name, drill.result)
     return base
 
 
@@ -178,9 +178,9 @@ def _newest_of_installation(
     Each timeline contributes its newest eligible backup.
     """
     by_rank: dict[Manifest, Manifest] = {}
-    for timeline in repository.of_origin(origin):
+    for timeline in repository.timelines_of(origin):
         backups = [backup for backup in timeline.backups if backup.name not in request.refused]
-        if request.living and not with_log:
+        if request.into_running_cluster and not with_log:
             backups = [backup for backup in backups if not backup.before_restore] or backups
         for backup in backups[:1]:
             # A backup without a write of its own ranks by the writes in its log, so a copy
@@ -199,7 +199,7 @@ def _log_after(repository: RepositoryView, base: Manifest) -> Log:
     """
     if base.leftover:
         return Log(base.cluster_id, (), (), NO_SEGMENTS)
-    timelines = repository.of_origin(origin_in(base.name))
+    timelines = repository.timelines_of(origin_in(base.name))
     return repository.log(
         next(timeline for timeline in timelines if timeline.cluster_id == base.cluster_id)
     )
@@ -226,7 +226,7 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     users = log.users_at(Mark(last, at))
     stepped = log.is_time_uncertain(Mark(last, at))
     return Plan(
-        base=base, log=log, revision=last, at=at, users=users, closed=closed, stepped=stepped
+        base=base, log=log, revision=last, at=at, users=users, closed=closed, time_uncertain=stepped
     )
 
 
@@ -268,7 +268,7 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
         raise _ambiguous_error(repository, request, [*origins, *owned])
     if not scopes:
         raise _no_backup_error(repository, request)
-    refusal = str(not_covered(moment, [scope.log for scope in scopes], repository.failed))
+    refusal = str(not_covered_error(moment, [scope.log for scope in scopes], repository.failed))
     if not moment.revision:
         _require_no_gap(scopes, moment.time, refusal)
     searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
@@ -340,7 +340,7 @@ def _choose_base(
         older = next((base for base in scope.bases if base.revision <= revision), None)
         newer = (base for base in scope.bases if base.revision > revision)
         nearest_newer = min(newer, key=lambda base: base.revision, default=None)
-        if older and scope.log.reach(older.revision, revision) >= revision:
+        if older and scope.log.last_reachable_revision(older.revision, revision) >= revision:
             return scope, older
         if older and scope.log.end().revision >= revision:
             return scope, nearest_newer or older
@@ -358,14 +358,14 @@ def _exact_plan(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
         exact=True,
         at=mark.at,
         users=log.users_at(Mark(mark.revision, moment.time or mark.at)),
-        stepped=log.is_time_uncertain(mark),
+        time_uncertain=log.is_time_uncertain(mark),
     )
 
 
 # Refusals
 
 
-def not_covered(
+def not_covered_error(
     moment: Moment, logs: Sequence[Log], unusable: Collection[str] = ()
 ) -> NoSuchBackup:
     """Return the error for a moment that none of `logs` has.  `logs` are newest first."""
@@ -375,7 +375,7 @@ def not_covered(
     truncated = any(len(log.backups) > MAX_BACKUPS_SHOWN for log in logs)
     hint = "; `backup list` also shows the older part" if truncated else ""
     return NoSuchBackup(
-        f"{moment} cannot be restored: {history.described(windows)}{hint}{moment.unix_time_hint}"
+        f"{moment} cannot be restored: {history.describe_windows(windows)}{hint}{moment.unix_time_hint}"
     )
 
 
@@ -386,7 +386,7 @@ def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> 
         if base is not None:
             later = [extent for extent, _ in log.by_time(at, at).segments if extent.until >= at]
             resumes_after = max((extent.after for extent in later), default=0)
-            if (last := log.reach(base.revision, resumes_after)) < resumes_after:
+            if (last := log.last_reachable_revision(base.revision, resumes_after)) < resumes_after:
                 raise log.gap_error(last, resumes_after, f"is missing, so {refusal}")
             return
 

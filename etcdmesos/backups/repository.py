@@ -61,7 +61,7 @@ class RepositoryView:
         self._suspect = suspect
         self._logs: dict[Timeline, Log] = {}
 
-    def of_origin(self, origin: str) -> list[Timeline]:
+    def timelines_of(self, origin: str) -> list[Timeline]:
         """Return the timelines of the installation `origin`, newest first."""
         return [timeline for timeline in self.timelines if timeline.origin == origin]
 
@@ -73,14 +73,14 @@ class RepositoryView:
         `origin`, because an ancestor may have kept running after the restore.
         """
         valid_until: dict[Timeline, float] = {}
-        current = self.of_origin(origin)
+        current = self.timelines_of(origin)
         until = math.inf
         owner = current[0].owner if current else ""
         while current and current[0] not in valid_until and current[0].may_belong_to(owner):
             valid_until |= dict.fromkeys(current, until)
             if (branch := current[-1].branch) is None:
                 break
-            current = self.of_origin(origin_in(branch.backup))
+            current = self.timelines_of(origin_in(branch.backup))
             until = min(until, branch.at)
         return valid_until
 

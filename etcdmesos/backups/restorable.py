@@ -8,7 +8,7 @@ from typing import TypeVar
 from attrs import frozen
 
 from etcdmesos.backups.changes import Extent
-from etcdmesos.backups.history import reach, run_from
+from etcdmesos.backups.history import last_reachable_revision, run_from
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Plan
 
@@ -52,13 +52,15 @@ def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> F
     verified there before.
     """
     base = plan.base
-    if plan.log.reach(base.revision) >= plan.revision and not lacks(extents, base, stored):
+    if plan.log.last_reachable_revision(base.revision) >= plan.revision and not has_lost_segments(
+        extents, base, stored
+    ):
         return None
-    where = f"after revision {reach(extents, base.revision)} in the change log of {base.name}"
+    where = f"after revision {last_reachable_revision(extents, base.revision)} in the change log of {base.name}"
     return Fault(f"a segment is missing or damaged {where}")
 
 
-def lacks(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> bool:
+def has_lost_segments(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> bool:
     """Return whether `extents` no longer continue the backup `base` as far as `stored` did."""
     if stored is None:
         return False
@@ -66,6 +68,6 @@ def lacks(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> b
     return run is None or (run.last, run.until) < (stored.last, stored.until)
 
 
-def in_turn(items: Sequence[T], turn: int, count: int) -> list[T]:
+def round_robin(items: Sequence[T], turn: int, count: int) -> list[T]:
     """Return up to `count` of the `items`, round robin: each turn continues after the last one."""
     return [items[(turn * count + offset) % len(items)] for offset in range(min(count, len(items)))]

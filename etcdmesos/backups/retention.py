@@ -20,9 +20,9 @@ from etcdmesos.backups.manifest import Catalogue, Manifest, generation_in, newes
 
 GENERATIONS_KEPT = 11
 """The current generation and the ten before it always keep their last backup."""
-LEFTOVERS_KEPT = 86400.0
+LEFTOVERS_KEPT_SECONDS = 86400.0
 """A former member's backup is kept for at least this many seconds."""
-YOUNG = 3600.0
+MIN_AGE_SECONDS = 3600.0
 """Nothing is deleted before it is this many seconds old (as in cleanup.go of kops)."""
 _MONDAY_MIDNIGHT = 4 * 86400
 """The Unix time of midnight UTC on a Monday, from which weeks are counted."""
@@ -167,7 +167,7 @@ def expired(
         (begun_at, name)
         for name, begun_at in catalogue.unfinished
         if origin_in(name) == origin
-        and catalogue.read_at - begun_at > YOUNG
+        and catalogue.read_at - begun_at > MIN_AGE_SECONDS
         and begun_at
         < (previous_start if generation_in(name) == period[-1].generation else period_start)
     ]
@@ -227,7 +227,7 @@ def _expired_leftovers(backups: tuple[Manifest, ...], read_at: float) -> Iterabl
         for backup in reversed(leftovers)
         if backup.generation in kept_generations
     }
-    old = (backup for backup in leftovers if read_at - backup.taken_at > LEFTOVERS_KEPT)
+    old = (backup for backup in leftovers if read_at - backup.taken_at > LEFTOVERS_KEPT_SECONDS)
     return (backup for backup in old if backup not in newest_by_generation.values())
 
 
@@ -309,4 +309,4 @@ def _exceeds_count_and_age(newer_count: int, age: float, keep: Keep) -> bool:
     """
     kept_by_count = keep.count is not None and newer_count < keep.count
     kept_by_age = keep.seconds is not None and age <= keep.seconds
-    return age > YOUNG and not kept_by_count and not kept_by_age
+    return age > MIN_AGE_SECONDS and not kept_by_count and not kept_by_age

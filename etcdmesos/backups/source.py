@@ -10,15 +10,15 @@ from collections.abc import Iterable
 from attrs import frozen
 
 from etcdmesos.backups.manifest import (
-    MANIFEST,
-    SNAPSHOT,
-    is_name,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    is_backup_name,
 )
 from etcdmesos.backups.moment import Moment
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 LATEST = "latest"
-SNAPSHOT_ALONE = "without -at, the newest snapshot is used, and not the change log after it"
+SNAPSHOT_ONLY_NOTICE = "without -at, the newest snapshot is used, and not the change log after it"
 """The notice for a restore into a running cluster.  There the end of the log is the present, so
 restoring it would undo nothing."""
 _FILE_PREFIX = "file://"
@@ -50,9 +50,9 @@ class Source:
         return self.name.rpartition("/")[0]
 
     @property
-    def there(self) -> Source:
+    def within_folder(self) -> Source:
         """Return this source relative to its folder: only the backup's name and the moment."""
-        [name] = last_parts([self.name or self.path])
+        [name] = names_from_addresses([self.name or self.path])
         return Source(name="" if name == LATEST else name, at=self.at)
 
     @property
@@ -61,7 +61,7 @@ class Source:
 
         A path on the scheduler's host may end in `latest`, too.
         """
-        return self.path.rpartition("/")[2] == LATEST if self.path else not self.there.name
+        return self.path.rpartition("/")[2] == LATEST if self.path else not self.within_folder.name
 
     @property
     def own(self) -> bool:
@@ -75,15 +75,19 @@ class Source:
         `target` is the backup URL of `cluster`, or "" if it has none.  With `other_s3`, an s3://
         URL is on another server than `target`, even if it reads the same.
         """
-        folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+        folder, _, name = (
+            text.removesuffix(MANIFEST_SUFFIX).removesuffix(SNAPSHOT_SUFFIX).rpartition("/")
+        )
         on_other_server = other_s3 and folder.startswith("s3://")
         own_folder = "" if on_other_server else _without_user(f"{target}/{cluster}")
-        if is_name(name) and target and _without_user(folder) in ("", own_folder):
+        if is_backup_name(name) and target and _without_user(folder) in ("", own_folder):
             return cls(name=name)
         if text.startswith(_FILE_PREFIX + "/"):
-            path = f"{folder}/{name}{SNAPSHOT}" if is_name(name) else text
+            path = f"{folder}/{name}{SNAPSHOT_SUFFIX}" if is_backup_name(name) else text
             return cls(path=path.removeprefix(_FILE_PREFIX))
-        if (is_name(name) or name == LATEST) and folder.partition("://")[0] in _REMOTE_SCHEMES:
+        if (is_backup_name(name) or name == LATEST) and folder.partition("://")[
+            0
+        ] in _REMOTE_SCHEMES:
             return cls(name=f"{_checked_folder_url(folder)}/{name}")
         if not target:
             raise BadUsage("must be the address of a backup, because there is no -backup-url")
@@ -107,7 +111,7 @@ def _checked_folder_url(folder: str) -> str:
     return folder
 
 
-def shown(text: str) -> str:
+def redact_source(text: str) -> str:
     """Return a source as the operator gave it, without its password and query, for display."""
     scheme, separator, rest = text.partition("?")[0].partition("://")
     host, slash, path = rest.partition("/")
@@ -126,7 +130,7 @@ class NoSuchBackup(EtcdMesosError):
     """No backup matches the request, or several may."""
 
 
-class Unsound(EtcdMesosError):
+class DamagedBackup(EtcdMesosError):
     """The selected backup or its log is damaged, and the request allows no other."""
 
     def __init__(self, name: str, reason: str) -> None:
@@ -135,12 +139,12 @@ class Unsound(EtcdMesosError):
         self.reason = reason
 
 
-NO_WHOLE = (
+BROKEN_BACKUP_REASON = (
     "is damaged: its manifest is unreadable or from another cluster, or its snapshot is missing"
 )
 """The reason of Unsound for a backup in `Catalogue.broken`."""
 
 
-def last_parts(refused: Iterable[str]) -> tuple[str, ...]:
+def names_from_addresses(refused: Iterable[str]) -> tuple[str, ...]:
     """Reduce the addresses of backups and segments to the names that `Request.refused` takes."""
-    return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT) for address in refused)
+    return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX) for address in refused)

@@ -57,7 +57,7 @@ class Timeline:
         ending = self.ending.value if self.ending else "not ended"
         return f"framework {printable(self.owner) or 'unknown'}, {ending}"
 
-    def described(self, windows: Sequence[Window] = ()) -> dict[str, Any]:
+    def to_json(self, windows: Sequence[Window] = ()) -> dict[str, Any]:
         """Return the timeline as the HTTP API shows it, with those of `windows` that are its
         own."""
         own_windows = [window for window in windows if window.cluster_id == self.cluster_id]
@@ -73,7 +73,7 @@ class Timeline:
             "cluster_id": self.cluster_id,
             "branch": {"backup": branch.backup, "revision": branch.revision} if branch else None,
             "ending": timeline.ending.value if timeline.ending else None,
-            "windows": [window.described() for window in own_windows],
+            "windows": [window.to_json() for window in own_windows],
             "text": text,
         }
 

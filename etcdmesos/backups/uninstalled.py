@@ -9,29 +9,33 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from functools import reduce
 
-from etcdmesos.backups.manifest import MANIFEST, is_newer, origin_in, stem
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, backup_name_of_file, is_newer, origin_in
 
 SUFFIX = ".uninstalled"
 CONTENT = b"The framework that took this backup was uninstalled or given up afterwards.\n"
 
 
-def marker(files: Iterable[str], origin: str) -> str:
+def marker_file_name(files: Iterable[str], origin: str) -> str:
     """Return the name of the marker file for `origin`, or "" if it has no backup among `files`."""
-    last_backup = _newest_name(files, MANIFEST, origin)
+    last_backup = _newest_name(files, MANIFEST_SUFFIX, origin)
     return last_backup and last_backup + SUFFIX
 
 
-def marked(files: Collection[str]) -> frozenset[str]:
+def marked_origins(files: Collection[str]) -> frozenset[str]:
     """Return the origins that have a marker file among `files`, and no later backup."""
-    origins = {origin_in(stem(file, SUFFIX)) for file in files} - {""}
+    origins = {origin_in(backup_name_of_file(file, SUFFIX)) for file in files} - {""}
     return frozenset(
         origin
         for origin in origins
-        if not is_newer(_newest_name(files, MANIFEST, origin), _newest_name(files, SUFFIX, origin))
+        if not is_newer(
+            _newest_name(files, MANIFEST_SUFFIX, origin), _newest_name(files, SUFFIX, origin)
+        )
     )
 
 
 def _newest_name(files: Iterable[str], suffix: str, origin: str) -> str:
     """Return the newest backup name of `origin` that has a file with `suffix`, or ""."""
-    names = filter(None, (stem(file, suffix) for file in files if f"-{origin}-" in file))
+    names = filter(
+        None, (backup_name_of_file(file, suffix) for file in files if f"-{origin}-" in file)
+    )
     return reduce(lambda newest, name: name if is_newer(name, newest) else newest, names, "")

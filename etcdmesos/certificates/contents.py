@@ -15,31 +15,31 @@ from collections.abc import Iterable
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.untrusted_text import decoded
+from etcdmesos.untrusted_text import decode_text_file
 
 DAY = 24 * 3600.0
-CLOCKS_APART = 2 * 3600.0
+CLOCK_SKEW_SECONDS = 2 * 3600.0
 """A certificate is backdated by this many seconds, for machines whose clocks are behind."""
 CA_LIFETIME = 3650 * DAY
 CLIENT_LIFETIME = 365 * DAY
-LIFETIME = 30 * DAY
+MEMBER_LIFETIME = 30 * DAY
 """The lifetime of a member's certificate, in seconds."""
-RENEWED_AFTER = 1 / 3
+RENEW_AFTER_SHARE = 1 / 3
 """A certificate is renewed after this share of its lifetime."""
-LAST = 1 / 10
+EXPIRY_WARNING_SHARE = 1 / 10
 """In this last share of its lifetime, a warning is given for a certificate that is renewed by
 hand."""
-RENEWED_EVERY = 30.0
+MIN_RENEWAL_INTERVAL_SECONDS = 30.0
 """The minimum number of seconds between renewals.  When the CA is about to expire, a new
 certificate lasts no longer than the old one."""
 NO_EXPIRY = 253402300799.0
 """The end of the year 9999, which in X.509 means that a certificate does not expire."""
-LONGEST_NAME = 64
+MAX_NAME_LENGTH = 64
 """The maximum number of characters that X.509 allows in a name."""
 
 
 @frozen(kw_only=True)
-class Contents:
+class CertificateContents:
     """What a certificate contains besides the public key.  `since` and `until` are Unix times."""
 
     since: float
@@ -54,23 +54,25 @@ class Contents:
     """The host names at which the owner may serve."""
 
 
-def of_application(name: str, now: float, lifetime: float, *, as_user: bool = False) -> Contents:
+def client_contents(
+    name: str, now: float, lifetime: float, *, as_user: bool = False
+) -> CertificateContents:
     """Return the contents of a client-only certificate.  Raises BadUsage for an invalid name."""
-    if not name.isprintable() or not 0 < len(name.strip()) <= LONGEST_NAME or "/" in name:
+    if not name.isprintable() or not 0 < len(name.strip()) <= MAX_NAME_LENGTH or "/" in name:
         raise BadUsage(
-            f"'{name:.80}' is not a valid certificate name: use 1 to {LONGEST_NAME} letters"
+            f"'{name:.80}' is not a valid certificate name: use 1 to {MAX_NAME_LENGTH} letters"
         )
-    return Contents(
-        since=now - CLOCKS_APART,
+    return CertificateContents(
+        since=now - CLOCK_SKEW_SECONDS,
         until=now + lifetime,
         owner=name,
         user=name if as_user else "",
     )
 
 
-def serving(contents: Contents, places: Iterable[str]) -> Contents:
-    """Return `contents` extended to a server at `places`, which are IP addresses or host names."""
-    addresses, names = _split_hosts(places)
+def with_server_hosts(contents: CertificateContents, hosts: Iterable[str]) -> CertificateContents:
+    """Return `contents` extended to a server at `hosts`, which are IP addresses or host names."""
+    addresses, names = _split_hosts(hosts)
     return evolve(contents, addresses=addresses, names=names)
 
 
@@ -83,40 +85,40 @@ def members_name(framework: str) -> str:
     return f"{hashlib.sha256(framework.encode()).hexdigest()[:32]}.members.etcd-mesos"
 
 
-def of_member(
+def member_contents(
     *,
     framework: str,
     member: str,
-    places: Iterable[str],
+    hosts: Iterable[str],
     now: float,
     lifetime: float,
     domain: str = "",
-) -> Contents:
+) -> CertificateContents:
     """Return the contents of a member's certificate.
 
-    `places` are the IP addresses and host names at which the member serves.  `domain` is the DNS
+    `hosts` are the IP addresses and host names at which the member serves.  `domain` is the DNS
     name that lists the cluster's members.  Clients that find the cluster there expect that name, or
     a name below it.
     """
-    addresses, names = _split_hosts(places)
+    addresses, names = _split_hosts(hosts)
     domain_names = (domain, f"*.{domain}") if domain else ()
-    return Contents(
-        since=now - CLOCKS_APART,
+    return CertificateContents(
+        since=now - CLOCK_SKEW_SECONDS,
         until=now + lifetime,
-        owner=f"{member} of {framework}"[:LONGEST_NAME],
+        owner=f"{member} of {framework}"[:MAX_NAME_LENGTH],
         addresses=addresses,
         names=(members_name(framework), *names, *domain_names),
     )
 
 
-def of_scheduler(*, places: Iterable[str], now: float, lifetime: float) -> Contents:
-    """Return the contents of the certificate for the admin interface, served at `places`.
+def scheduler_contents(*, hosts: Iterable[str], now: float, lifetime: float) -> CertificateContents:
+    """Return the contents of the certificate for the admin interface, served at `hosts`.
 
     It lacks `members_name`, so its owner cannot act as a member.
     """
-    addresses, names = _split_hosts(places)
-    return Contents(
-        since=now - CLOCKS_APART,
+    addresses, names = _split_hosts(hosts)
+    return CertificateContents(
+        since=now - CLOCK_SKEW_SECONDS,
         until=now + lifetime,
         owner="etcd-mesos-scheduler",
         addresses=addresses,
@@ -151,7 +153,7 @@ _ASN1_SEQUENCE = b"\x30"
 """Every certificate, key and archive that is not in PEM begins with this byte."""
 
 
-def certificates(content: bytes, origin: str) -> bytes:
+def extract_certificates(content: bytes, origin: str) -> bytes:
     """Return only the certificates in a file's content, as clean PEM.
 
     Raises BadUsage with a message that begins with `origin`, the file's description.
@@ -166,8 +168,8 @@ def certificates(content: bytes, origin: str) -> bytes:
     return b"".join(_encode_pem("CERTIFICATE", body) for body in bodies)
 
 
-def split(bundle: bytes) -> list[bytes]:
-    """Split a PEM bundle, as `certificates` returns it, into single certificates."""
+def split_certificates(bundle: bytes) -> list[bytes]:
+    """Split a PEM bundle, as `extract_certificates` returns it, into single certificates."""
     return [_encode_pem(label, base64.b64decode(body)) for label, body in _pem_blocks(bundle)]
 
 
@@ -177,7 +179,7 @@ def fingerprint(certificate: bytes) -> str:
     return hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
 
 
-def private_key(content: bytes, origin: str) -> bytes:
+def extract_private_key(content: bytes, origin: str) -> bytes:
     """Return only the first private key in a file's content, as clean PEM.
 
     Raises BadUsage with a message that begins with `origin`, and reveals nothing of the key.
@@ -196,7 +198,7 @@ def private_key(content: bytes, origin: str) -> bytes:
         raise BadUsage(f"{origin}: the private key in it is damaged") from None
 
 
-def is_plain(content: bytes, *, authorities: bool = False) -> bool:
+def etcd_can_read_pem(content: bytes, *, authorities: bool = False) -> bool:
     """Return whether etcd, reading this PEM file itself, would find the same blocks as we do.
 
     etcd recognises a block only at the start of a line.  In a CA file (`authorities`), it accepts
@@ -212,7 +214,7 @@ def is_plain(content: bytes, *, authorities: bool = False) -> bool:
 def _pem_blocks(content: bytes) -> list[tuple[str, str]]:
     """Return the label and the base64 body of each PEM block in `content`."""
     try:
-        text = decoded(content)
+        text = decode_text_file(content)
     except ValueError:
         # The blocks are ASCII, but the notes around them may be in any encoding.
         text = content.decode("latin-1")

@@ -12,7 +12,7 @@ import math
 from functools import cache
 from typing import Any
 
-from etcdmesos.backups.history import merged
+from etcdmesos.backups.history import merge_extents
 from etcdmesos.change_log.model import (
     SEGMENT_BYTES,
     ChangesMissed,
@@ -29,8 +29,8 @@ from etcdmesos.change_log.model import (
     StoreSegment,
     TailState,
 )
-from etcdmesos.statemachine.asking import doubling
-from etcdmesos.statemachine.context import StepContext, changed, event_of
+from etcdmesos.statemachine.asking import exponential_backoff
+from etcdmesos.statemachine.context import StepContext, event_of, with_fields
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import read
 
@@ -42,17 +42,17 @@ STORE_DELAY_SHARE = 0.6
 """A revision waits for this share of the interval.  The rest is for noticing and uploading it."""
 STORE_RETRY_SECONDS = 2.0
 """A failed request to the backup target is repeated this long after it was sent."""
-IDLE_EVERY = 600.0
+IDLE_SEGMENT_SECONDS = 600.0
 """Seconds between the empty segments that say that nothing was written."""
-BACKLOG = 10_000
+MAX_BACKLOG_REVISIONS = 10_000
 """A watch catches up on at most this many revisions, as etcd's work grows with their square."""
-MOST_SEGMENTS = 2000
+MAX_SEGMENTS_PER_BACKUP = 2000
 """The most segments per backup.  This limits the size of a listing and the time to restore."""
 MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
 """The delay between requests for a backup doubles within these bounds while requests recur."""
 
 
-def why_backup(follower: Follower, *, closing: bool = False) -> str:
+def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
     """Return why the log needs a new backup, or "" if it does not.
 
     With `closing`, answer as if the cluster were closed.  A closed cluster needs a backup whose
@@ -75,10 +75,14 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
     )
     if users_became_known or (closing and follower.base.users is None):
         return "the users in the last backup are not known"
-    return "the log is too long" if follower.segments >= MOST_SEGMENTS and not closing else ""
+    return (
+        "the log is too long"
+        if follower.segments >= MAX_SEGMENTS_PER_BACKUP and not closing
+        else ""
+    )
 
 
-def marked(follower: Follower, revision: int) -> bool:
+def is_marked_closed(follower: Follower, revision: int) -> bool:
     """Return whether the log at the target is complete, and marked as closed at `revision`.
 
     The newest backup and its log then restore the closed cluster exactly, including its users.
@@ -95,10 +99,10 @@ def marked(follower: Follower, revision: int) -> bool:
 
 def expire_reads(follower: Follower) -> Follower:
     """Forget earlier reads, so that only a new read confirms the closed cluster's users."""
-    return changed(follower, {"reading_closed_at": 0, "read_closed_at": 0})
+    return with_fields(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
-def unmarked(follower: Follower) -> bool:
+def closed_mark_removed(follower: Follower) -> bool:
     """Return whether the newest stored segment has no closed mark, and no mark can still arrive."""
     base = follower.base
     situation = follower.situation
@@ -116,7 +120,7 @@ def _should_mark_closed(model: Follower, tail: TailState) -> bool:
     """
     closed_at = model.situation.closed_at
     run = model.run
-    if not closed_at or tail.last != closed_at or why_backup(model):
+    if not closed_at or tail.last != closed_at or new_backup_reason(model):
         return False
     complete = model.read_closed_at == closed_at and not tail.awaits_ttls
     return complete or (run is not None and run.closed)
@@ -130,19 +134,19 @@ def cluster_known(context: Context) -> bool:
     return bool(context.model.situation.cluster_id)
 
 
-def other_cluster(context: Context) -> bool:
+def cluster_replaced(context: Context) -> bool:
     """Return whether a reseed or restore has replaced the cluster that is being followed."""
     return context.model.situation.cluster_id != context.model.cluster_id
 
 
-def finished(context: Context) -> bool:
+def former_log_finished(context: Context) -> bool:
     """Return whether the former cluster's remaining revisions are stored, or cannot be stored."""
     model = context.model
     cannot_store = model.base is None or bool(model.store_failure)
     return not model.under_way(StoreSegment) and (cannot_store or not _has_unstored_changes(model))
 
 
-def suspect(context: Context) -> bool:
+def tail_is_suspect(context: Context) -> bool:
     """Return whether the revisions in memory may be from a corrupt member.
 
     That is so if the scheduler reports a suspect part of the log that has not been discarded yet.
@@ -150,12 +154,12 @@ def suspect(context: Context) -> bool:
     return not set(context.model.situation.suspect) <= set(context.model.discarded)
 
 
-def emptied(context: Context) -> bool:
+def tail_discarded(context: Context) -> bool:
     """Return whether the revisions in memory are dropped, and none is being sent to the target."""
     return context.model.emptied and not context.model.under_way(OpenLog, StoreSegment)
 
 
-def newer_backup(context: Context) -> bool:
+def has_newer_backup(context: Context) -> bool:
     """Return whether the newest backup is another than the one whose folder is open."""
     model = context.model
     return model.situation.base not in (None, model.base)
@@ -166,26 +170,26 @@ def backup_gone(context: Context) -> bool:
     return context.model.base is None
 
 
-def opened(context: Context) -> bool:
+def newest_folder_is_open(context: Context) -> bool:
     """Return whether the newest backup's folder is open for segments."""
-    return context.model.base is not None and not newer_backup(context)
+    return context.model.base is not None and not has_newer_backup(context)
 
 
 def needs_backup(context: Context) -> bool:
-    """Return whether the log needs a new backup, for any of the reasons in `why_backup`.
+    """Return whether the log needs a new backup, for any of the reasons in `new_backup_reason`.
 
     The result is False while a segment is being stored.  A read may report that segment before the
     store does, which looks like a gap.
     """
-    return bool(why_backup(context.model)) and not context.model.under_way(StoreSegment)
+    return bool(new_backup_reason(context.model)) and not context.model.under_way(StoreSegment)
 
 
 def needs_no_backup(context: Context) -> bool:
     """Return whether the log can continue from its current backup."""
-    return not why_backup(context.model)
+    return not new_backup_reason(context.model)
 
 
-def stale(context: Context) -> bool:
+def is_about_former_cluster(context: Context) -> bool:
     """Return whether the event, or the command that it answers, is about a former cluster."""
     subject = getattr(context.event, "command", context.event)
     return getattr(subject, "cluster_id", "") != context.model.cluster_id
@@ -199,7 +203,7 @@ def _has_unstored_changes(model: Follower) -> bool:
 # Actions that apply an event to the model
 
 
-def begin(context: Context) -> Context:
+def start_following(context: Context) -> Context:
     """Reset the follower to follow the scheduler's current cluster.
 
     The listings of earlier logs are kept, unless a part of the log is suspect.  In that case the
@@ -219,7 +223,7 @@ def begin(context: Context) -> Context:
     return context.update(**vars(fresh))
 
 
-def take_tail(context: Context) -> Context:
+def handle_changes_read(context: Context) -> Context:
     """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
     closed_at = context.model.reading_closed_at
@@ -228,18 +232,18 @@ def take_tail(context: Context) -> Context:
     )
 
 
-def take_discarded(context: Context) -> Context:
+def handle_changes_discarded(context: Context) -> Context:
     """Record that no revisions are left in memory."""
     return context.update(emptied=True, tail=None)
 
 
-def take_miss(context: Context) -> Context:
+def handle_changes_missed(context: Context) -> Context:
     """Record that the member has compacted the next revision, so the watch must skip ahead."""
     context = _with_tail(context, event_of(context, ChangesMissed).tail)
     return context.update(read_at=context.now, missed=True)
 
 
-def take_read_failure(context: Context) -> Context:
+def handle_read_failure(context: Context) -> Context:
     """Record why the changes could not be read."""
     event = context.event
     if isinstance(event, ReadingFailed):
@@ -264,7 +268,7 @@ def _with_tail(context: Context, tail: TailState) -> Context:
     return context
 
 
-def take_folder(context: Context) -> Context:
+def handle_log_opened(context: Context) -> Context:
     """Make the backup whose folder was just opened the base, so that new segments go there."""
     event = event_of(context, LogOpened)
     model = context.model
@@ -284,12 +288,12 @@ def take_folder(context: Context) -> Context:
     )
 
 
-def take_segment(context: Context) -> Context:
+def handle_segment_stored(context: Context) -> Context:
     """Add the stored segment to the known runs, and record how far the log is complete."""
     event = event_of(context, SegmentStored)
     model = context.model
     context = context.update(
-        runs=merged((*model.runs, event.extent)),
+        runs=merge_extents((*model.runs, event.extent)),
         segments=model.segments + 1,
         store_failure="",
         unstored_since=model.store_requested_at,
@@ -304,7 +308,7 @@ def take_segment(context: Context) -> Context:
     return _with_tail(context, event.tail)
 
 
-def take_store_failure(context: Context) -> Context:
+def handle_store_failure(context: Context) -> Context:
     """Record why the backup target failed to open the log or to store a segment."""
     return context.update(store_failure=getattr(context.event, "reason", ""))
 
@@ -356,7 +360,7 @@ def _restart_revision(model: Follower, member_revision: int) -> int:
     if model.tail is None:
         return member_revision
     behind = member_revision - model.tail.last
-    return member_revision if behind > BACKLOG or (model.missed and behind > 0) else 0
+    return member_revision if behind > MAX_BACKLOG_REVISIONS or (model.missed and behind > 0) else 0
 
 
 def _should_refill_gap(model: Follower, member_revision: int) -> bool:
@@ -370,7 +374,9 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
         return False
     safe_to_drop_tail = model.situation.serving or tail.after == tail.last
     worth_trying = not (model.store_failure or model.missed or model.refill_tried)
-    return safe_to_drop_tail and worth_trying and member_revision - model.end <= BACKLOG
+    return (
+        safe_to_drop_tail and worth_trying and member_revision - model.end <= MAX_BACKLOG_REVISIONS
+    )
 
 
 def _watch_is_restarting(model: Follower) -> bool:
@@ -455,7 +461,11 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
         return None
     # An empty segment extends the restorable window of an idle cluster.
     idle_seconds = tail.until - (model.stored_until or runs[-1].until)
-    return now if idle_seconds >= (situation.interval if not_reading else IDLE_EVERY) else None
+    return (
+        now
+        if idle_seconds >= (situation.interval if not_reading else IDLE_SEGMENT_SECONDS)
+        else None
+    )
 
 
 def request_backup(context: Context) -> Context:
@@ -476,7 +486,9 @@ def request_backup(context: Context) -> Context:
     max_delay = (
         MIN_REQUEST_DELAY_SECONDS if model.situation.closed_at else MAX_REQUEST_DELAY_SECONDS
     )
-    due_at = model.requested_at + doubling(MIN_REQUEST_DELAY_SECONDS, max_delay, requests)
+    due_at = model.requested_at + exponential_backoff(
+        MIN_REQUEST_DELAY_SECONDS, max_delay, requests
+    )
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.update(requests=requests + 1, requested_at=context.now).ask(RequestBackup())

@@ -8,10 +8,10 @@ from collections.abc import Collection, Mapping
 from attrs import evolve, frozen
 
 from etcdmesos.backups.changes import Extent, Users
-from etcdmesos.backups.history import merged, run_from
+from etcdmesos.backups.history import merge_extents, run_from
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.statemachine.context import Stateful, changed
+from etcdmesos.statemachine.context import Stateful, with_fields
 from etcdmesos.statemachine.step import Command, Event, Paced
 
 SEGMENT_BYTES = 8 * 1024 * 1024
@@ -19,7 +19,7 @@ SEGMENT_BYTES = 8 * 1024 * 1024
 
 
 @frozen(kw_only=True)
-class Watched:
+class MemberToWatch:
     """The member to read changes from."""
 
     name: str
@@ -37,7 +37,7 @@ class Situation:
     interval: float = 10.0
     """Each write must be stored within this many seconds."""
     cluster_id: str = ""
-    member: Watched | None = None
+    member: MemberToWatch | None = None
     """The member to watch; None if no member answers."""
     serving: bool = False
     base: Manifest | None = None
@@ -274,22 +274,22 @@ class Follower(Stateful):
         """Return the runs in every listed folder, including the open one, by backup name."""
         return self.older if self.base is None else {**self.older, self.base.name: self.runs}
 
-    def with_older(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
+    def with_older_logs(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
         """Return a follower that has these listings too, ignoring one of the open folder."""
         older = {**self.older, **logs}
         older.pop(self.base.name if self.base else "", None)
-        return self if older == self.older else changed(self, {"older": older})
+        return self if older == self.older else with_fields(self, {"older": older})
 
-    def without_older(self, backups: Collection[str]) -> Follower:
+    def without_older_logs(self, backups: Collection[str]) -> Follower:
         """Return a follower without the listings of these backups' folders."""
         older = {name: runs for name, runs in self.older.items() if name not in backups}
-        return changed(self, {"older": older}) if backups else self
+        return with_fields(self, {"older": older}) if backups else self
 
     def without_base(self) -> Follower:
         """Return a follower without an open folder, for when the target has lost its backup."""
-        return changed(self, {"base": None, "runs": (), "complete_until": 0.0})
+        return with_fields(self, {"base": None, "runs": (), "complete_until": 0.0})
 
-    def with_remains(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
+    def with_lost_segments(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
         """Return a follower that knows that segments were lost from the open folder.
 
         A check found only `remains` of the run `stored`.  Segments that were stored after that run
@@ -300,7 +300,9 @@ class Follower(Stateful):
             for run in self.runs
             if (run.last, run.until) > (stored.last, stored.until)
         ]
-        return changed(self, {"runs": merged((*remains, *stored_later)), "complete_until": 0.0})
+        return with_fields(
+            self, {"runs": merge_extents((*remains, *stored_later)), "complete_until": 0.0}
+        )
 
     @property
     def run(self) -> Extent | None:

@@ -14,7 +14,7 @@ from attrs import asdict, frozen
 from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.adapters.processes import programs
-from etcdmesos.backups.drill import Drill, NotRestorable, described
+from etcdmesos.backups.drill import Drill, NotRestorable, drill_json
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Request, latest_origin
 from etcdmesos.backups.purpose import purpose
@@ -66,10 +66,10 @@ def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
         )
     backups = [_entry(backup, catalogue.drills.get(backup.name)) for backup in catalogue.backups]
     view, origin = RepositoryView(catalogue, repository.log), ""
-    timelines = {line: line.described(view.windows(line)) for line in view.timelines}
+    timelines = {line: line.to_json(view.windows(line)) for line in view.timelines}
     with suppress(NoSuchBackup):
         origin = latest_origin(view, Request(owner=config.framework_name))
-    latest = reversed(view.of_origin(origin))
+    latest = reversed(view.timelines_of(origin))
     return {
         "target": url,
         "trouble": "",
@@ -85,7 +85,7 @@ def _entry(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
         **asdict(manifest),
         **purpose(manifest),
         "taken_at": iso(manifest.taken_at),
-        "drill": described(drill),
+        "drill": drill_json(drill),
         **keys,
     }
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from etcdmesos.adapters.etcd_files.database import entry_in
-from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
+from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts_for_period
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.log import Log
@@ -68,7 +68,7 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
     future = period.until is None or period.until.time > time.time()  # noqa: TID251
     folder = open_folder(connection, Location(config), END if future else period.until)
     origin = latest_origin(folder.view, folder.request)
-    parts = excerpts(folder.view, origin, period)
+    parts = excerpts_for_period(folder.view, origin, period)
     if not parts:
         raise NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "

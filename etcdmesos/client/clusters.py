@@ -17,7 +17,7 @@ from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.cluster.tasks.labels import CLUSTER
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.mesos.master_state import Labelled, LabelledFrameworks
+from etcdmesos.mesos.master_state import FrameworkSearch, MatchedFramework
 
 DEFAULT_PREFIX = "etcd-"
 """The prefix of a framework's default name."""
@@ -72,7 +72,7 @@ def on_mesos(client: Client, config: MasterConfig, *, try_https: bool) -> Iterat
             yield summary
 
 
-def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[Labelled, ...]:
+def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[MatchedFramework, ...]:
     try:
         return _read_frameworks(config)
     except Unreadable as error:
@@ -82,7 +82,7 @@ def _frameworks(config: MasterConfig, *, try_https: bool) -> tuple[Labelled, ...
     return _read_frameworks(evolve(config, master=f"https://{config.master}"))
 
 
-def _read_frameworks(config: MasterConfig) -> tuple[Labelled, ...]:
+def _read_frameworks(config: MasterConfig) -> tuple[MatchedFramework, ...]:
     access = MasterAccess.read(config)
     with closing(access.sessions()) as sessions:
         detector = access.detector(sessions)
@@ -91,7 +91,7 @@ def _read_frameworks(config: MasterConfig) -> tuple[Labelled, ...]:
         reader = MasterReader(
             detector, credentials=access.credentials, tls_identity=access.tls_identity
         )
-        return reader.read(STATE_PATHS, LabelledFrameworks(CLUSTER, DEFAULT_PREFIX))
+        return reader.read(STATE_PATHS, FrameworkSearch(CLUSTER, DEFAULT_PREFIX))
 
 
 def _summary(connection: Connection, framework: str, cluster: str = "") -> ClusterSummary:

@@ -28,7 +28,7 @@ from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
-from etcdmesos.locator.holder import admin_of
+from etcdmesos.locator.holder import leader_admin_address
 
 SECONDS = 15.0
 """The timeout for one response.  It is a little longer than a scheduler may take for a POST."""
@@ -277,7 +277,7 @@ class Connection:
         It is trusted with the token: an attacker who can fake a standby or the record could also
         fake the leader.
         """
-        named = admin_of(its_stats.get("holder"))
+        named = leader_admin_address(its_stats.get("holder"))
         try:
             leader = addresses(named) if named else ""
             if not leader:

@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.adapters.etcd_files.database import Database
-from etcdmesos.backups.keys import Wanted, shown
+from etcdmesos.backups.keys import KeyRestoreOptions, key_text
 from etcdmesos.backups.source import LATEST
 from etcdmesos.client.admin import Client
 from etcdmesos.client.connection import Connection
@@ -71,7 +71,7 @@ def plan_key_restore(
         raise BadUsage("no keys are selected: set key or prefix")
     if skip_leased and overwrite_leased:
         raise BadUsage("set only one of -skip-leased and -overwrite-leased")
-    wanted = Wanted(
+    wanted = KeyRestoreOptions(
         prefix=os.fsencode(key or prefix),
         exact=bool(key),
         delete_newer=delete_newer,
@@ -88,7 +88,12 @@ class KeyRestorePlan:
     """A snapshot, and the keys to restore from it.  Each call compares them with the cluster."""
 
     def __init__(
-        self, connection: Connection, keys: Keys, source: str, snapshot: Path, wanted: Wanted
+        self,
+        connection: Connection,
+        keys: Keys,
+        source: str,
+        snapshot: Path,
+        wanted: KeyRestoreOptions,
     ) -> None:
         self._connection, self._keys = connection, keys
         self._source, self._snapshot, self._wanted = source, snapshot, wanted
@@ -122,7 +127,7 @@ class KeyRestorePlan:
     def _put_back(
         self,
         database: Database,
-        wanted: Wanted,
+        wanted: KeyRestoreOptions,
         on_progress: OnProgress | None,
         before_writing: Callable[[int], None] = lambda _: None,
     ) -> RestoredKeys:
@@ -130,7 +135,7 @@ class KeyRestorePlan:
         progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
         if wanted.exact and not progress.seen:
             raise KeyRestoreFailed(
-                f"{shown(wanted.prefix)} is in neither the backup nor the cluster: check the key, "
+                f"{key_text(wanted.prefix)} is in neither the backup nor the cluster: check the key, "
                 "or choose another moment with -at"
             )
         changes = key_changes(progress)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from typing import Any, Self
 
-from etcdmesos.backups.keys import Wanted, shown
+from etcdmesos.backups.keys import KeyRestoreOptions, key_text
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import KeyRestoreFailed, NoAnswer, OperationFailed, Refused
 from etcdmesos.client.keys import KeyChanges
@@ -35,7 +35,7 @@ class Journal:
     def __init__(
         self,
         connection: Connection,
-        wanted: Wanted,
+        wanted: KeyRestoreOptions,
         source: str,
         revision: int,
         *,
@@ -50,7 +50,7 @@ class Journal:
         self._order = ""
         self._exact = wanted.exact
         self._fields = {
-            "prefix": shown(wanted.prefix),
+            "prefix": key_text(wanted.prefix),
             "source": source,
             "revision": revision,
             "delete_newer": wanted.delete_newer,

@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.backups.keys import Kind, Names, Progress
-from etcdmesos.certificates.contents import DAY, of_application
+from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.location import RepositoryConfig
 from etcdmesos.client.status import Status
@@ -85,7 +85,7 @@ def key_changes(progress: Progress) -> dict[str, KeyNames]:
         "deleted": KeyNames.of(progress.written[Kind.NEW]),
         "without_lease": KeyNames.of(progress.unleased),
         "skipped_leased": KeyNames.of(progress.skipped),
-        "changed_meanwhile": KeyNames.of(progress.left),
+        "changed_meanwhile": KeyNames.of(progress.changed_meanwhile),
         "too_large": KeyNames.of(progress.too_large),
     }
 
@@ -150,7 +150,7 @@ def _temporary_identity(config: KeysConfig) -> IdentityProvider:
     from etcdmesos.adapters.certificates.authority import Authority  # slow to import
 
     authority = Authority.read(config.ca_cert_file, config.ca_key_file)
-    issued = authority.issue(of_application("etcd-mesos-ctl", time.time(), DAY))  # noqa: TID251
+    issued = authority.issue(client_contents("etcd-mesos-ctl", time.time(), DAY))  # noqa: TID251
     identity = Identity(
         authorities=authority.certificates, certificate=issued.certificate, key=issued.key
     )

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 
 from attrs import evolve, frozen
 
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, origin_of
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX, origin_of
 from etcdmesos.backups.plan import Request
 from etcdmesos.backups.source import LATEST
 from etcdmesos.client.connection import Connection
@@ -110,7 +110,9 @@ def locate_source(
 
 def split_url(url: str) -> tuple[str, str]:
     """Split the URL of a backup, or of one of its files, into the folder and the backup's name."""
-    folder, _, name = url.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+    folder, _, name = (
+        url.removesuffix(MANIFEST_SUFFIX).removesuffix(SNAPSHOT_SUFFIX).rpartition("/")
+    )
     return folder, name
 
 

@@ -17,7 +17,7 @@ from attrs import field, frozen
 from etcdmesos.adapters.etcd.keys import Keys, write
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups import lost_writes as comparison
-from etcdmesos.backups.keys import Difference, Names, Progress, shown
+from etcdmesos.backups.keys import Difference, Names, Progress, key_text
 from etcdmesos.client.admin import Client
 from etcdmesos.client.connection import Connection, query
 from etcdmesos.client.errors import KeyRestoreFailed, NoLostWrites
@@ -178,7 +178,7 @@ class LostWritesPlan:
                 yield first
             else:
                 self._reporter.warning(
-                    f"{self.member} has no write to {shown(key)} that this cluster lacks"
+                    f"{self.member} has no write to {key_text(key)} that this cluster lacks"
                 )
 
     def _with_prefix(self, database: Database, prefix: bytes) -> Iterator[comparison.LostWrite]:
@@ -189,7 +189,7 @@ class LostWritesPlan:
 
 
 def _summary(lost: comparison.LostWrite) -> LostWrite:
-    entry = lost.difference.wanted
+    entry = lost.difference.in_backup
     return LostWrite(
         key=lost.difference.key,
         deleted=entry is None,

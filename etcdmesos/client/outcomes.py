@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 from etcdmesos.client.errors import OperationFailed
 from etcdmesos.client.status import Document
-from etcdmesos.cluster.status.entry import step_in_words
+from etcdmesos.cluster.status.entry import describe_current_step
 
 Outcome = Callable[[Document], str | None]
 """Takes each status, and returns the result, or None if there is none yet.  Raises
@@ -33,7 +33,7 @@ TRANSFER_SECONDS = 30.0
 
 def current_step(status: Document) -> list[str]:
     """Describe the current step of whichever operation is in progress."""
-    return [] if status["under_way"] is None else [step_in_words(status["under_way"])]
+    return [] if status["under_way"] is None else [describe_current_step(status["under_way"])]
 
 
 def steps_during(phase: str) -> Steps:

@@ -16,11 +16,11 @@ from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.log import LogBroken
-from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
+from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup, Source
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig, own_backups, with_target
@@ -59,7 +59,7 @@ def backup_errors() -> Iterator[None]:
         yield
     except LogBroken as error:
         raise NoBackup(str(error), error.last) from None
-    except Unsound as error:
+    except DamagedBackup as error:
         raise NoBackup(f"{error}: name the backup that you want") from None
     except NoSuchBackup as error:
         raise NoBackup(str(error)) from None
@@ -81,7 +81,9 @@ class Folder:
 
         Without a moment or `snapshot_alone`, the newest backup is extended to the end of the log.
         """
-        request = evolve(self.request, source=source, with_log=not snapshot_alone, living=living)
+        request = evolve(
+            self.request, source=source, with_log=not snapshot_alone, into_running_cluster=living
+        )
         return plan_restore(self.view, request)
 
 
@@ -112,7 +114,7 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     if at is not None and (log := log_of(status)) is not None:
         for window in log["windows"][-1:]:
             stored = view.log_of_cluster(window["cluster_id"])
-            stored.note_idle(window["last_revision"], window_end(window))
+            stored.extend_idle_period(window["last_revision"], window_end(window))
         if behind := log["unstored_seconds"] > 0 and at.time <= now and not reaches(log, at, now):
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
@@ -124,7 +126,7 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
 
 def source_named(name: str, at: Moment | None) -> Source:
     """Return the source for the backup `name`, by default the newest.  Raises BadUsage."""
-    if name not in ("", LATEST) and not is_name(name):
+    if name not in ("", LATEST) and not is_backup_name(name):
         raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
     return Source(name="" if name == LATEST else name, at=at)
 

@@ -10,9 +10,9 @@ from typing import Any
 from attrs import field, frozen
 
 from etcdmesos.adapters.moments import Typed
-from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.moment import Moment
-from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
+from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup
 from etcdmesos.client import outcomes, repository
 from etcdmesos.client.connection import Accepted, Connection, query
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
@@ -167,7 +167,7 @@ def _matches(request: RestoreRequest, running: Document) -> bool:
 def _canonical(source: str) -> str:
     """Return the same text for the different ways to name one backup or file."""
     _, name = split_url(source)
-    return name if is_name(name) else source.removeprefix("file://")
+    return name if is_backup_name(name) else source.removeprefix("file://")
 
 
 # Dry runs
@@ -215,7 +215,7 @@ def with_revision(
         plan = folder.plan(repository.source_named(name, at))
     except EtcdMesosError as error:
         # The scheduler has its own credentials and keys, and the newest writes in its memory.
-        if isinstance(error, NoSuchBackup | Unsound) and folder and not folder.behind:
+        if isinstance(error, NoSuchBackup | DamagedBackup) and folder and not folder.behind:
             raise
         line = f"the scheduler will choose the revision; this machine cannot: {error}"
         return {**result, "lines": [line, *result["lines"]]}

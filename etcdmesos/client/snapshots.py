@@ -12,9 +12,9 @@ from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.repository import named
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.moments import Typed
-from etcdmesos.backups.manifest import MANIFEST, is_name
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, is_backup_name
 from etcdmesos.backups.moment import END
-from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
+from etcdmesos.backups.source import LATEST, SNAPSHOT_ONLY_NOTICE
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import RepositoryConfig, locate_source
@@ -60,7 +60,7 @@ def _fetch(
     plan = selection.plan
     with backup_errors(), scratch_file(config, cleanup) as path:
         if name == LATEST and at is None and plan.log.end().revision > plan.base.revision:
-            connection.reporter.info(SNAPSHOT_ALONE)
+            connection.reporter.info(SNAPSHOT_ONLY_NOTICE)
         selection.write(path)
     return path
 
@@ -70,9 +70,9 @@ def local_path(source: str, *, at_moment: bool) -> Path | None:
     if not source.startswith("file://"):
         return None
     path, last = named(source.removeprefix("file://")), source.rpartition("/")[2]
-    if at_moment and is_name(path.stem) and path.with_suffix(MANIFEST).exists():
+    if at_moment and is_backup_name(path.stem) and path.with_suffix(MANIFEST_SUFFIX).exists():
         return None
-    return path if path.exists() or not (last == LATEST or is_name(last)) else None
+    return path if path.exists() or not (last == LATEST or is_backup_name(last)) else None
 
 
 @contextmanager

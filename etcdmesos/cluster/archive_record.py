@@ -11,13 +11,15 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import RunMode
 
 
-def plan_putting_aside(context: Context) -> Context:
+def plan_record_archiving(context: Context) -> Context:
     """Archive a record that is unreadable or whose framework is gone, if the operator asked."""
     model = context.model
     if not model.leadership.held:
         return context
-    framework_gone = model.store.loaded and (model.mesos.removed or not model.record.framework_id)
-    requested = model.settings.run_mode is RunMode.FORGET or model.operator_task.forgetting
+    framework_gone = model.store.loaded and (
+        model.mesos.framework_removed or not model.record.framework_id
+    )
+    requested = model.settings.run_mode is RunMode.FORGET or model.operator_task.forget_requested
     # `store.unreadable` is set only with -rebuild-record or -forget-cluster.
     if not (model.store.unreadable or (framework_gone and requested)):
         return context

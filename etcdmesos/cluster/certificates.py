@@ -7,12 +7,16 @@ queued: an executor that gets no answer asks again.
 
 from __future__ import annotations
 
-from etcdmesos.certificates.contents import RENEWED_AFTER, RENEWED_EVERY, of_member
+from etcdmesos.certificates.contents import (
+    MIN_RENEWAL_INTERVAL_SECONDS,
+    RENEW_AFTER_SHARE,
+    member_contents,
+)
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import (
     BadMessage,
     CertificateRequest,
@@ -23,7 +27,7 @@ from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import Event
 
 
-def take_certificate_request(context: Context) -> Context:
+def handle_certificate_request(context: Context) -> Context:
     """Have a certificate signed for a member, if its executor's message is a valid request."""
     model = context.model
     event = event_of(context, e.ExecutorSaid)
@@ -32,17 +36,17 @@ def take_certificate_request(context: Context) -> Context:
     if (
         request is None
         or tls is None
-        or not model.in_charge
+        or not model.may_change_record
         or certificate_request_blocker(event, model)
         or _signing_in_progress(model, request)
     ):
         return context
-    member = model.record.holder(request.task_id)
+    member = model.record.member_or_leftover_of_task(request.task_id)
     assert member is not None
-    contents = of_member(
+    contents = member_contents(
         framework=model.record.framework_name,
         member=member.name,
-        places=(member.address, member.hostname),
+        hosts=(member.address, member.hostname),
         now=model.unix_time(context.now),
         lifetime=tls.lifetime,
         domain=tls.domain,
@@ -71,10 +75,10 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
     The result is also None if `event` requests no certificate.
     """
     request = _decode_request(event) if isinstance(event, e.ExecutorSaid) else None
-    if request is None or not model.in_charge:
+    if request is None or not model.may_change_record:
         return None
     assert isinstance(event, e.ExecutorSaid)
-    member = model.record.holder(request.task_id)
+    member = model.record.member_or_leftover_of_task(request.task_id)
     task = member.tasks[-1] if member is not None else None
     requested = f"{event.executor_id} requested a certificate for {request.task_id}"
     if task is None:
@@ -84,14 +88,14 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
     return None
 
 
-def take_signed(context: Context) -> Context:
+def handle_certificate_signed(context: Context) -> Context:
     """Send a signed certificate to its executor, with the time after which to renew it."""
     signed = event_of(context, e.CertificateSigned)
     model = context.model
-    context = context.update(uncertified="")
-    if not (model.in_charge and model.mesos.subscribed):
+    context = context.update(certificate_failure="")
+    if not (model.may_change_record and model.mesos.subscribed):
         return context
-    member = model.record.holder(signed.task_id)
+    member = model.record.member_or_leftover_of_task(signed.task_id)
     if member is None or member.tasks[-1].id != signed.task_id:
         return context
     valid_seconds = max(0.0, signed.until - model.unix_time(context.now))
@@ -100,9 +104,9 @@ def take_signed(context: Context) -> Context:
         epoch=model.record.epoch,
         certificate=signed.certificate,
         authorities=signed.authorities,
-        renew_after=max(RENEWED_EVERY, valid_seconds * RENEWED_AFTER),
+        renew_after=max(MIN_RENEWAL_INTERVAL_SECONDS, valid_seconds * RENEW_AFTER_SHARE),
     )
-    return context.emit(message(member, command))
+    return context.emit(executor_message(member, command))
 
 
 def _decode_request(event: e.ExecutorSaid) -> CertificateRequest | None:

@@ -26,7 +26,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.mesos.tasks import TaskState
 
 
-def keep_links(context: Context) -> Context:
+def plan_connections(context: Context) -> Context:
     """Take the next step that is due: load the record, subscribe to Mesos, or reconcile tasks.
 
     A standby only reloads the record periodically, to show it in its status.
@@ -39,14 +39,14 @@ def keep_links(context: Context) -> Context:
     removal = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
     if removal or store.unreadable or (store.rebuilding and not reads_copies(context.model.record)):
         return context
-    if not context.model.in_charge:
-        if context.now < store.load_at:
-            return context.wake_by(store.load_at)
+    if not context.model.may_change_record:
+        if context.now < store.next_load_at:
+            return context.wake_by(store.next_load_at)
         return context.ask(LoadRecord())
-    if mesos.removed or context.model.framework_is_over:
+    if mesos.framework_removed or context.model.framework_uninstalled:
         return context
     if mesos.subscribed:
-        context = read_state(context)
+        context = poll_master_state(context)
         context = _reconcile_unreported_tasks(context)
         context = _reconcile_unreachable_tasks(context)
         return _reconcile_all_tasks(context)
@@ -65,11 +65,11 @@ def keep_links(context: Context) -> Context:
             # Another scheduler may have become active and created that cluster.  If so, the stored
             # record shows that it has taken over.
             context = context.ask(LoadRecord(), every=context.model.settings.reconcile_most)
-        return read_state(context)
+        return poll_master_state(context)
     return context.ask(Subscribe(framework_id=context.model.record.framework_id))
 
 
-def read_state(context: Context, *, needed: bool = False) -> Context:
+def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     """Poll the master's state, with exponential backoff, while a decision depends on it.
 
     It is read only when necessary, because it can have hundreds of megabytes and the master may
@@ -84,20 +84,24 @@ def read_state(context: Context, *, needed: bool = False) -> Context:
         or context.model.store.rebuilding
         or new_cluster_blocker(context.model)
         or _agent_list_needed(context.model)
-        or any(context.model.ended(member) for member in members_without_config)
+        or any(context.model.has_exited(member) for member in members_without_config)
     )
-    command = ReadMasterState(subscription=mesos.number)
+    command = ReadMasterState(subscription=mesos.subscription_number)
     if context.model.under_way(ReadMasterState) == command:
         return context
     if not urgent and not members_without_config:
-        return context.update(mesos=evolve(mesos, state_wait=0.0)) if mesos.state_wait else context
+        return (
+            context.update(mesos=evolve(mesos, read_state_wait=0.0))
+            if mesos.read_state_wait
+            else context
+        )
     max_wait = settings.reconcile_most if urgent else settings.reconcile_all
     # If the read has become urgent, shorten a wait that is already running.
-    due_at = mesos.read_state_at - max(0.0, mesos.state_wait - max_wait)
+    due_at = mesos.read_state_at - max(0.0, mesos.read_state_wait - max_wait)
     if context.now < due_at:
         return context.wake_by(due_at)
-    wait = min(mesos.state_wait * 2 or settings.reconcile_first, max_wait)
-    updated = evolve(mesos, read_state_at=context.now + wait, state_wait=wait)
+    wait = min(mesos.read_state_wait * 2 or settings.reconcile_first, max_wait)
+    updated = evolve(mesos, read_state_at=context.now + wait, read_state_wait=wait)
     return context.update(mesos=updated).ask(command)
 
 
@@ -117,14 +121,14 @@ def _agent_list_needed(model: Model) -> bool:
 def _reconcile_unreported_tasks(context: Context) -> Context:
     """Ask about members' tasks that the master has not reported yet, with exponential backoff."""
     mesos = context.model.mesos
-    if not mesos.unaccounted:
+    if not mesos.unreconciled_tasks:
         return context
     if context.now < mesos.reconcile_at:
         return context.wake_by(mesos.reconcile_at)
-    tasks = _task_and_agent_ids(context.model, mesos.unaccounted)
+    tasks = _task_and_agent_ids(context.model, mesos.unreconciled_tasks)
     if not tasks:
         # Restarts have replaced these tasks, so no answer will come.
-        return context.update(mesos=evolve(mesos, unaccounted=frozenset())).check_again()
+        return context.update(mesos=evolve(mesos, unreconciled_tasks=frozenset())).check_again()
     wait = min(mesos.reconcile_wait * 2, context.model.settings.reconcile_most)
     updated = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
     return context.update(mesos=updated).wake_by(updated.reconcile_at).emit(Reconcile(tasks=tasks))
@@ -137,16 +141,16 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
     """
     mesos = context.model.mesos
     model = context.model
-    if mesos.unaccounted or not model.out_of_reach:
+    if mesos.unreconciled_tasks or not model.unreachable_since:
         return context
-    tasks = _task_and_agent_ids(model, model.out_of_reach)
+    tasks = _task_and_agent_ids(model, model.unreachable_since)
     if not tasks:
         return context
-    if context.now < mesos.reconcile_away_at:
-        return context.wake_by(mesos.reconcile_away_at)
-    next_at = context.now + mesos.reconcile_away_wait
-    wait = min(mesos.reconcile_away_wait * 2, model.settings.reconcile_most)
-    updated = evolve(mesos, reconcile_away_at=next_at, reconcile_away_wait=wait)
+    if context.now < mesos.reconcile_unreachable_at:
+        return context.wake_by(mesos.reconcile_unreachable_at)
+    next_at = context.now + mesos.reconcile_unreachable_wait
+    wait = min(mesos.reconcile_unreachable_wait * 2, model.settings.reconcile_most)
+    updated = evolve(mesos, reconcile_unreachable_at=next_at, reconcile_unreachable_wait=wait)
     return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=tasks))
 
 
@@ -166,7 +170,7 @@ def _reconcile_all_tasks(context: Context) -> Context:
     This waits until the master has reported every task that the record does list.
     """
     mesos = context.model.mesos
-    if mesos.unaccounted:
+    if mesos.unreconciled_tasks:
         return context
     if context.now < mesos.reconcile_all_at:
         return context.wake_by(mesos.reconcile_all_at)

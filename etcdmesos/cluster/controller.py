@@ -28,9 +28,9 @@ from etcdmesos.cluster.closing import stages as closing
 from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import probes
-from etcdmesos.cluster.health.availability import note_availability
-from etcdmesos.cluster.health.space import keep_quota
-from etcdmesos.cluster.invariants.step import FENCED, check
+from etcdmesos.cluster.health.availability import update_availability
+from etcdmesos.cluster.health.space import keep_earlier_quota
+from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
@@ -62,7 +62,7 @@ from etcdmesos.cluster.restore import observe as restore_results
 from etcdmesos.cluster.restore import rollback, starting
 from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
-from etcdmesos.cluster.rollout.undo import follow
+from etcdmesos.cluster.rollout.undo import select_launch_settings
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
@@ -72,58 +72,63 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks import stopping
 from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
-from etcdmesos.statemachine.controller import defined_in
+from etcdmesos.statemachine.controller import functions_defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Exit, RecordLoaded, Step
 
 # The chart refers to the following conditions by name.
 
 
-def links_lost(context: Context) -> bool:
+def scheduler_not_ready(context: Context) -> bool:
     """Return whether this scheduler lacks leadership, the record or a subscription to Mesos."""
     return readiness_blocker(context.model) is not None
 
 
-def recovered(context: Context) -> bool:
+def ready_and_reconciled(context: Context) -> bool:
     """Return whether this scheduler is ready, and the master has reported every recorded task.
 
     For a new cluster, the master's state must also have been read.
     """
-    return not links_lost(context) and reconciliation_blocker(context.model) is None
+    return not scheduler_not_ready(context) and reconciliation_blocker(context.model) is None
 
 
-def uninstalls(context: Context) -> bool:
+def can_resume_uninstall(context: Context) -> bool:
     """Return whether an uninstall is requested, and this scheduler knows enough to continue it."""
     if not context.model.record.uninstalling:
         return False
-    return recovered(context) or (context.model.framework_is_over and not links_lost(context))
+    return ready_and_reconciled(context) or (
+        context.model.framework_uninstalled and not scheduler_not_ready(context)
+    )
 
 
-def to_end(context: Context) -> bool:
+def uninstall_requested(context: Context) -> bool:
     """Return whether the record has the operator's request to uninstall the cluster."""
     return context.model.record.uninstalling
 
 
-def to_pause(context: Context) -> bool:
+def pause_can_start(context: Context) -> bool:
     """Return whether a pause is requested, and no more urgent operation is in progress."""
     model = context.model
     now = context.now
-    return model.pause(now) is not None and operation_blocker(model, Operation.PAUSE, now) is None
+    return (
+        model.active_pause(now) is not None
+        and operation_blocker(model, Operation.PAUSE, now) is None
+    )
 
 
-def pause_over(context: Context) -> bool:
+def pause_ended(context: Context) -> bool:
     """Return whether the operator has ended the pause, or it has expired."""
-    return context.model.pause(context.now) is None
+    return context.model.active_pause(context.now) is None
 
 
-def closes(context: Context) -> bool:
+def closing_or_closed(context: Context) -> bool:
     """Return whether the cluster is closing or closed, or its closed mark is being removed."""
     return in_progress(context.model, Operation.CLOSURE, context.now)
 
 
-def reopened(context: Context) -> bool:
+def cluster_is_open(context: Context) -> bool:
     """Return whether the cluster is open, and no closure is in progress."""
-    return not closes(context)
+    return not closing_or_closed(context)
 
 
 def never_served(context: Context) -> bool:
@@ -131,7 +136,7 @@ def never_served(context: Context) -> bool:
     return not context.model.record.served
 
 
-def all_gone(context: Context) -> bool:
+def all_members_lost(context: Context) -> bool:
     """Return whether a cluster that has served has lost all its members.
 
     That means that all have exited, and none can restart with its data now or is expected to soon.
@@ -149,23 +154,23 @@ def all_gone(context: Context) -> bool:
     return not awaited and (restart is None or restart.member.data_gone)
 
 
-def somebody_left(context: Context) -> bool:
+def any_member_survives(context: Context) -> bool:
     """Return whether a member may still be running, or may restart with its data."""
-    return not all_gone(context)
+    return not all_members_lost(context)
 
 
-def all_well(context: Context) -> bool:
+def cluster_is_healthy(context: Context) -> bool:
     """Return whether all expected members serve, agree on a stable leader, and commit writes."""
     # Check `served` too: the members of an abandoned bootstrap may look healthy until they exit.
     return context.model.record.served and assess(context.model, context.now).healthy
 
 
-def unwell(context: Context) -> bool:
+def cluster_is_unhealthy(context: Context) -> bool:
     """Return whether a member is missing or unhealthy, the leader is unstable, or writes fail."""
-    return not all_well(context)
+    return not cluster_is_healthy(context)
 
 
-def late_to_join(context: Context) -> bool:
+def served_but_incomplete(context: Context) -> bool:
     """Return whether a bootstrap has served, but should no longer wait to become healthy.
 
     That is the case if a member has exited, the target size has grown, or the join timeout is over.
@@ -174,49 +179,51 @@ def late_to_join(context: Context) -> bool:
     # Whether it still serves does not matter: a cluster that has served is never abandoned.
     if not model.record.served:
         return False
-    member_exited = any(model.ended(member) for member in model.record.members)
+    member_exited = any(model.has_exited(member) for member in model.record.members)
     too_few = len(model.record.members) < model.record.target_size
     return (
-        member_exited or too_few or context.now >= model.attempt_since + model.settings.join_limit
+        member_exited
+        or too_few
+        or context.now >= model.start_attempt_since + model.settings.join_limit
     )
 
 
-def reconfigures(context: Context) -> bool:
+def membership_change_in_progress(context: Context) -> bool:
     """Return whether a membership change is in progress, or a learner awaits its promotion."""
     return in_progress(context.model, Operation.MEMBERSHIP, context.now)
 
 
-def settled(context: Context) -> bool:
+def no_membership_change(context: Context) -> bool:
     """Return whether no membership change is in progress, and there is no learner."""
-    return not reconfigures(context)
+    return not membership_change_in_progress(context)
 
 
-def reseeds(context: Context) -> bool:
+def reseed_in_progress(context: Context) -> bool:
     """Return whether the record has a reseed that is not finished."""
     return in_progress(context.model, Operation.RESEED, context.now)
 
 
-def reseed_over(context: Context) -> bool:
+def no_reseed_in_progress(context: Context) -> bool:
     """Return whether no reseed is in progress."""
-    return not reseeds(context)
+    return not reseed_in_progress(context)
 
 
-def restores(context: Context) -> bool:
+def restore_in_progress(context: Context) -> bool:
     """Return whether the record has a restore that was not abandoned."""
     return in_progress(context.model, Operation.RESTORE, context.now)
 
 
-def restore_over(context: Context) -> bool:
+def no_restore_in_progress(context: Context) -> bool:
     """Return whether no restore is in progress."""
-    return not restores(context)
+    return not restore_in_progress(context)
 
 
-def over_living(context: Context) -> bool:
+def rollback_requested(context: Context) -> bool:
     """Return whether the event requests a restore over a running cluster (-over-living)."""
     return isinstance(context.event, events.RestoreAsked) and context.event.over_living
 
 
-ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
+ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *handlers.MODULES,
     *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks),
     *(bootstrap, expiry, log_checks, maintenance, reconcile, relaunch, slow_leader),
@@ -240,7 +247,7 @@ class Controller(controller.Controller[Context, Model, Record]):
 
     context = Context
     _old_function_names = CHART_FUNCTIONS[CHART]
-    check = staticmethod(check)
+    check = staticmethod(check_invariants)
     """This checks the invariants of each step.  A subclass in the simulation turns it off."""
 
     def __init__(self, definition: Definition | None = None) -> None:
@@ -263,10 +270,10 @@ class Controller(controller.Controller[Context, Model, Record]):
             leadership=Leadership(held=not settings.elected),
         )
 
-    def _finish(self, before: Model, context: Context) -> Step[Model, Record]:
+    def _build_step(self, before: Model, context: Context) -> Step[Model, Record]:
         """Build the step's result.  A record that must be saved gets the next sequence number."""
         save = None
-        context = note_availability(keep_quota(follow(context)))
+        context = update_availability(keep_earlier_quota(select_launch_settings(context)))
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
             # Save and send nothing else: the next scheduler decides again.
@@ -277,7 +284,7 @@ class Controller(controller.Controller[Context, Model, Record]):
         # etcd cannot tell a replaced scheduler from the active one.  So a command that changes etcd
         # forces a save, even of an unchanged record.  The command is sent only after that save has
         # succeeded, which proves that no other scheduler has taken over.
-        needs_fencing = any(isinstance(command, FENCED) for command in context.commands)
+        needs_fencing = any(isinstance(command, FENCED_COMMANDS) for command in context.commands)
         record_changed = record is not stored and record != stored
         if context.model.store.loaded and (record_changed or needs_fencing):
             save = evolve(record, sequence=record.sequence + 1)

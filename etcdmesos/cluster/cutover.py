@@ -11,16 +11,16 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.members import last_report
 from etcdmesos.cluster.state.corruption import ComparisonView
-from etcdmesos.cluster.state.elections import Terms
+from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, MembershipView
-from etcdmesos.cluster.state.placement import Attempts
+from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.record import Member
 
 
-def left_behind(members: Iterable[Member]) -> tuple[str, ...]:
+def describe_data_locations(members: Iterable[Member]) -> tuple[str, ...]:
     """Describe where each member's data is until Mesos deletes it.  Skip members without data."""
     return tuple(
         f"{m.name} on {m.hostname} in {m.sandbox or 'an unknown sandbox'}"
@@ -37,11 +37,11 @@ def replace_cluster(
     `record_changes` are other fields of the record to change in the same write.
     """
     model = context.model
-    view = model.view(seed.name)
+    view = model.member_view(seed.name)
     report = last_report(model, seed)
     assert view.latest is not None
     member = evolve(
-        advance(seed, "seeded"),
+        advance_member(seed, "seeded"),
         generation=generation,
         id=view.latest.member_id,
         etcd_version=view.latest.version,
@@ -61,15 +61,17 @@ def replace_cluster(
         reseed_setback="",
         **record_changes,
     ).update(
-        views={seed.name: view},
-        terms=Terms(),
-        membership=MembershipView(listing=model.membership.listing, look_at=context.now),
-        places={},
-        out_of_reach={},
-        abandoned=frozenset(),
-        apart_since={},
+        member_views={seed.name: view},
+        terms=TermHistory(),
+        membership=MembershipView(
+            member_list=model.membership.member_list, next_list_at=context.now
+        ),
+        placements={},
+        unreachable_since={},
+        tasks_of_unregistered_agents=frozenset(),
+        disconnected_since={},
         joining_since={},
-        attempts=Attempts(),
+        add_attempts=AddAttempts(),
         quorum_watch=None,
         unread_backup=None,
         restarted_intact={},

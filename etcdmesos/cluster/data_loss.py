@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.units import iso
 
 
-def unacknowledged(record: Record) -> list[Reason]:
+def unacknowledged_losses(record: Record) -> list[Reason]:
     """Return the possible data losses that no operator has acknowledged, oldest first."""
     return [
         Reason(
             Code.DATA_LOSS,
-            operation="reseed" if isinstance(recovery, Reseeded) else "restore",
+            operation="reseed" if isinstance(recovery, CompletedReseed) else "restore",
             at=iso(recovery.at),
             revision=recovery.revision,
         )

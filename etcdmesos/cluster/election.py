@@ -15,7 +15,7 @@ etcd does not know about schedulers, so its member list is changed only right af
 save.  If the process stalls between the two, that one call arrives late.  This is harmless, because
 the call names an exact member, or only adds a learner.
 
-This module does no I/O: `Election.look` yields requests, and an adapter sends back ZooKeeper's
+This module does no I/O: `Election.poll` yields requests, and an adapter sends back ZooKeeper's
 responses.  The election only posts events, and the controller decides what follows from them.
 """
 
@@ -60,7 +60,7 @@ class ReadSession:
 
 
 @frozen
-class ReadHolder:
+class ReadSchedulerName:
     """This request returns the scheduler's name in the znode `name`, or None if it is gone."""
 
     name: str
@@ -68,21 +68,21 @@ class ReadHolder:
 
 
 @frozen
-class Stand:
+class JoinQueue:
     """This request adds a znode for this scheduler to the queue."""
 
 
-class Refused(EtcdMesosError):
+class RequestRejected(EtcdMesosError):
     """ZooKeeper is reachable, but has rejected a request."""
 
 
-Question = ListContenders | ReadSession | ReadHolder | Stand
-Look = Generator[Question, Any, T]
+ElectionRequest = ListContenders | ReadSession | ReadSchedulerName | JoinQueue
+RequestGenerator = Generator[ElectionRequest, Any, T]
 """This generator yields requests, and is sent their responses.  If a request fails, the adapter
 throws an EtcdMesosError into it."""
 
 
-def queue_of(names: Iterable[str]) -> list[str]:
+def election_queue(names: Iterable[str]) -> list[str]:
     """Return the contenders' znodes among `names`, in the order in which they are elected."""
     sequential = (name for name in names if name[-_SEQUENCE_DIGITS:].isdecimal())
     return sorted(sequential, key=lambda name: int(name[-_SEQUENCE_DIGITS:]))
@@ -110,7 +110,7 @@ class Election:
     """This returns the current session's ID, or None while there is no connection."""
     _clock: Clock
     _post: Post[Event]
-    unanswered: str = ""
+    last_error: str = ""
     """The last poll failed with this error.  It is "" while ZooKeeper responds."""
     _leading_session: int | None = None
     """Leadership was gained in this session.  It is None while this scheduler does not lead."""
@@ -120,7 +120,7 @@ class Election:
     _other_leader: str | None = None
     """The last LeaderSeen event named this scheduler."""
 
-    def look(self) -> Look[float]:
+    def poll(self) -> RequestGenerator[float]:
         """Poll the queue once, post what changed, and return the seconds until the next poll."""
         started_at = self._clock()
         # Check this before any request: the process may have been stalled since the last poll.
@@ -130,9 +130,9 @@ class Election:
         except EtcdMesosError as error:
             reason = str(error)
             if (
-                isinstance(error, Refused)
+                isinstance(error, RequestRejected)
                 and self._leading_session is None
-                and reason != self.unanswered
+                and reason != self.last_error
             ):
                 self._post(LeadershipLost(reason=reason))
             self._handle_poll_failure(reason)
@@ -161,10 +161,10 @@ class Election:
             return timeout
         return max(0.0, min(timeout, self._leadership_deadline - self._clock()))
 
-    def _check_queue(self, started_at: float) -> Look[bool]:
+    def _check_queue(self, started_at: float) -> RequestGenerator[bool]:
         """Join the queue if necessary, and see who leads.  Return whether to poll again at once."""
         names: list[str] = yield ListContenders(self._request_timeout())
-        queue = queue_of(names)
+        queue = election_queue(names)
         candidates = [name for name in queue if name.startswith(self._name)]
         session, own_znode = yield from self._find_own_znode(candidates)
         if self._leading_session is not None and (
@@ -174,16 +174,16 @@ class Election:
                 "its session with ZooKeeper expired, or its election znode was deleted"
             )
         if own_znode is None:
-            yield Stand()
+            yield JoinQueue()
             return True
         self._confirmed_at = started_at
-        self.unanswered = ""
+        self.last_error = ""
         if queue[0] == own_znode:
             self._gain_leadership(session)
             return False
         return not (yield from self._identify_leader(queue[0]))
 
-    def _find_own_znode(self, candidates: list[str]) -> Look[tuple[int, str | None]]:
+    def _find_own_znode(self, candidates: list[str]) -> RequestGenerator[tuple[int, str | None]]:
         """Return the current session, and the first znode in `candidates` that it owns, or None.
 
         The name is not enough: a server that lags may still list the znode of an expired session.
@@ -211,12 +211,12 @@ class Election:
         self._other_leader = None
         self._post(LeadershipGained())
 
-    def _identify_leader(self, first_znode: str) -> Look[bool]:
+    def _identify_leader(self, first_znode: str) -> RequestGenerator[bool]:
         """Read which other scheduler is first in the queue, and post LeaderSeen if it has changed.
 
         Return False if its znode has just disappeared.
         """
-        leader: str | None = yield ReadHolder(first_znode, self._request_timeout())
+        leader: str | None = yield ReadSchedulerName(first_znode, self._request_timeout())
         if leader is None:
             return False
         if self._leading_session is not None:
@@ -228,7 +228,7 @@ class Election:
 
     def _handle_poll_failure(self, reason: str) -> None:
         """Remember the error.  If this scheduler leads, suspend or give up its leadership."""
-        self.unanswered = reason
+        self.last_error = reason
         if self._leading_session is None:
             return
         if not self._suspended:

@@ -23,7 +23,7 @@ MemberEvent = Literal[
 ]
 
 
-def advance(member: Member, event: MemberEvent) -> Member:
+def advance_member(member: Member, event: MemberEvent) -> Member:
     """Return `member` in the step after `event`.  Raises IllegalEvent if the chart forbids that."""
     fired = MEMBER.fire(member.step.value, event, member)
     return evolve(fired.context, step=Step(fired.state))

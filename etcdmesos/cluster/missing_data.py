@@ -13,15 +13,15 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.missing_data import FIRST_PAUSE_SECONDS, VALID_SECONDS, look_of
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.model import Context, Look, Model, without
+from etcdmesos.cluster.state.model import Context, DataSearch, Model, without
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 FORMER_MEMBER_MAX_PAUSE_SECONDS = 3600.0
 """Looks for the data of a former member are at most this far apart."""
 
 
-def note_missed(context: Context, member: Member) -> Context:
+def record_data_not_found(context: Context, member: Member) -> Context:
     """Record that an executor did not find the member's data, and schedule the next look.
 
     The longer the data has been missing, the longer the pause before that look.
@@ -37,19 +37,19 @@ def note_missed(context: Context, member: Member) -> Context:
         # Renew the other members' results if they were still valid when this look began.  On slow
         # agents, the first result would otherwise always expire before the last one arrives.
         for name, look in looks.items():
-            if model.record.member(name) and look.missed_at + VALID_SECONDS > restart.at:
+            if model.record.member(name) and look.missed_at + VALID_SECONDS > restart.restarted_at:
                 looks[name] = evolve(look, missed_at=now)
-    looks[member.name] = Look(since=missing_since, missed_at=now, due_at=now + pause)
-    return context.update(looks=looks)
+    looks[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
+    return context.update(data_searches=looks)
 
 
-def note_turned_up(context: Context) -> Context:
+def record_data_reappeared(context: Context) -> Context:
     """Record that a member's missing data has reappeared, and look for the others' data at once."""
     names = [member.name for member in context.model.record.members]
-    return _look_now(context, names).update(turned_up_at=context.now)
+    return _look_now(context, names).update(member_returned_at=context.now)
 
 
-def note_agent_changed(context: Context, affected: Callable[[Member], bool]) -> Context:
+def look_again_after_agent_change(context: Context, affected: Callable[[Member], bool]) -> Context:
     """Look again for the missing data of the `affected` members, whose agent left or restarted.
 
     Their restart backoff is reset, so the look uses the agent's next offer.
@@ -62,7 +62,7 @@ def note_agent_changed(context: Context, affected: Callable[[Member], bool]) -> 
     return _look_now(context, names).update(restarts=without(context.model.restarts, *names))
 
 
-def look_if_required(context: Context, blocker: Reason | None) -> Context:
+def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
     """Look for missing data at once if `blocker` says that the gate waits for such a look."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
@@ -74,23 +74,23 @@ def _look_now(context: Context, names: Collection[str]) -> Context:
     return _reschedule_looks(context, names, context.now)
 
 
-def stop_waiting(context: Context, names: Collection[str]) -> Context:
+def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
     """Keep looking for the data of members that were declared dead, but do not wait for it."""
     # A due time of -inf tells the gate not to wait for the look.
-    return _reschedule_looks(context, names, -math.inf).update(turned_up_at=-math.inf)
+    return _reschedule_looks(context, names, -math.inf).update(member_returned_at=-math.inf)
 
 
 def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -> Context:
     """Discard the last look's result for the members `names`, and look again by `due_by`."""
     model = context.model
-    looks = dict(model.looks)
+    looks = dict(model.data_searches)
     for member in _members_with_missing_data(model):
         if member.name in names:
             look = look_of(model, member)
-            looks[member.name] = Look(since=look.since, due_at=min(look.due_at, due_by))
-    if looks == model.looks:
+            looks[member.name] = DataSearch(since=look.since, due_at=min(look.due_at, due_by))
+    if looks == model.data_searches:
         return context
-    return context.update(looks=looks).wake_by(context.now + SOON)
+    return context.update(data_searches=looks).wake_by(context.now + NEXT_STEP_DELAY)
 
 
 def _members_with_missing_data(model: Model) -> Iterator[Member]:

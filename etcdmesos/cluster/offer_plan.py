@@ -11,20 +11,20 @@ from collections.abc import Collection, Mapping, Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers import tasks as leftovers
-from etcdmesos.cluster.leftovers.room import crowding
-from etcdmesos.cluster.membership.bootstrap import gathering
-from etcdmesos.cluster.membership.departure import leaving
-from etcdmesos.cluster.membership.reconcile import place_wanted
-from etcdmesos.cluster.membership.restartable import due
+from etcdmesos.cluster.leftovers.room import former_members_using_capacity
+from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
+from etcdmesos.cluster.membership.departure import leaving_voters
+from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
+from etcdmesos.cluster.membership.restartable import members_due_for_restart
 from etcdmesos.cluster.placement import places as placement
-from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
+from etcdmesos.cluster.placement.offered import MAINTENANCE, maintenance_is_near
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.volumes import offers_wanted
+from etcdmesos.cluster.volumes import volumes_need_offers
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of
 
@@ -41,9 +41,11 @@ def plan_offers(context: Context) -> Context:
     if not context.model.mesos.subscribed:
         return context
     placing = _new_member_needs_offers(context.model, context.now)
-    restart_hosts = frozenset(member.host for member in due(context.model, context.now))
-    needs_offers = placing or bool(restart_hosts) or offers_wanted(context.model, context.now)
-    needs_offers = needs_offers or leftovers.offers_wanted(context.model, context.now)
+    restart_hosts = frozenset(
+        member.host for member in members_due_for_restart(context.model, context.now)
+    )
+    needs_offers = placing or bool(restart_hosts) or volumes_need_offers(context.model, context.now)
+    needs_offers = needs_offers or leftovers.leftovers_need_offers(context.model, context.now)
     was_placing = context.model.offer_search.room_wanted_since is not None
     if placing != was_placing:
         context = context.update_offer_search(room_wanted_since=context.now if placing else None)
@@ -60,17 +62,17 @@ def _diagnose_missing_offers(context: Context) -> Context:
     """
     mesos = context.model.mesos
     now = context.now
-    if not place_wanted(context.model, now):
+    if not wants_offers_for_new_member(context.model, now):
         read_at = None
-    elif mesos.ask_why_at is None:
+    elif mesos.diagnose_placement_at is None:
         read_at = now + FIRST_DIAGNOSIS_SECONDS
-    elif now < mesos.ask_why_at:
-        read_at = mesos.ask_why_at
+    elif now < mesos.diagnose_placement_at:
+        read_at = mesos.diagnose_placement_at
     else:
         read_at = now + DIAGNOSIS_INTERVAL_SECONDS
-        context = context.ask(ReadMasterState(subscription=mesos.number))
-    if read_at != mesos.ask_why_at:
-        context = context.update(mesos=evolve(mesos, ask_why_at=read_at))
+        context = context.ask(ReadMasterState(subscription=mesos.subscription_number))
+    if read_at != mesos.diagnose_placement_at:
+        context = context.update(mesos=evolve(mesos, diagnose_placement_at=read_at))
     return context if read_at is None else context.wake_by(read_at)
 
 
@@ -80,11 +82,13 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
         # Briefly keep the offers that came with the subscription: a new cluster may need them, or
         # volumes may have to be destroyed on those agents.
         none_overdue = all(now < _hold_deadline(model, offer_id) for offer_id in model.offers)
-        may_need_offers = not model.store.loaded or gathering(model, now)
+        may_need_offers = not model.store.loaded or wants_offers_for_new_cluster(model, now)
         return may_need_offers and none_overdue and not model.mesos.suppressed
     if model.record.uninstalling:
         return False
-    return (gathering(model, now) and not new_cluster_blocker(model)) or place_wanted(model, now)
+    return (
+        wants_offers_for_new_cluster(model, now) and not new_cluster_blocker(model)
+    ) or wants_offers_for_new_member(model, now)
 
 
 def _hold_deadline(model: Model, offer_id: str) -> float:
@@ -108,14 +112,18 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     crowded = _crowded_agents(context.model) if placing else {}
     ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
     search = context.model.offer_search
-    if (ruled_out, crowded) != (search.ruled_out, search.crowded):
-        context = context.update_offer_search(ruled_out=ruled_out, crowded=crowded)
+    if (ruled_out, crowded) != (search.ruled_out, search.blocked_by_former_members):
+        context = context.update_offer_search(
+            ruled_out=ruled_out, blocked_by_former_members=crowded
+        )
     model = context.model
     settings = context.model.settings
-    if not model.offers and not model.unreturned:
+    if not model.offers and not model.offers_to_decline:
         return context
-    due_retries = [offer_id for offer_id, at in model.unreturned.items() if at <= context.now]
-    later_retries = without(model.unreturned, *due_retries)
+    due_retries = [
+        offer_id for offer_id, at in model.offers_to_decline.items() if at <= context.now
+    ]
+    later_retries = without(model.offers_to_decline, *due_retries)
     unreserved = without(model.offers, *model.reserved_offers())
     unusable = [
         offer_id
@@ -138,7 +146,7 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
     refuse_seconds = (
         SHORT_REFUSAL_SECONDS if needed_soon and model.phase == "recovering" else settings.refuse
     )
-    return context.update(offers=kept, unreturned=later_retries).emit(
+    return context.update(offers=kept, offers_to_decline=later_retries).emit(
         Decline(offer_ids=to_decline, refuse_seconds=refuse_seconds)
     )
 
@@ -180,9 +188,9 @@ def _staying_members(context: Context) -> list[Member]:
     return [
         member
         for member in model.record.members
-        if member.name not in model.places
+        if member.name not in model.placements
         and member.name not in to_replace
-        and not member.leaves_alone
+        and not member.leaves_individually
         and member.outside is None
     ]
 
@@ -190,9 +198,13 @@ def _staying_members(context: Context) -> list[Member]:
 def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
     """Return, by agent ID, the former members whose data made its latest offer too small."""
     offers = [held.offer for held in model.offers.values()]
-    crowded = without(model.offer_search.crowded, *(offer.agent_id for offer in offers))
-    for agent_id in placement.lacking(offers, model.settings):
-        if names := crowding(model, [offer for offer in offers if offer.agent_id == agent_id]):
+    crowded = without(
+        model.offer_search.blocked_by_former_members, *(offer.agent_id for offer in offers)
+    )
+    for agent_id in placement.shortages_by_agent(offers, model.settings):
+        if names := former_members_using_capacity(
+            model, [offer for offer in offers if offer.agent_id == agent_id]
+        ):
             crowded[agent_id] = names
     return crowded
 
@@ -206,7 +218,7 @@ def _ruled_out_agents(
     offers = [held.offer for held in model.offers.values()]
     more_to_come = model.record.target_size - len(staying) > 1
     unix_now = model.unix_time(context.now)
-    shortages = placement.lacking(offers, settings)
+    shortages = placement.shortages_by_agent(offers, settings)
     ruled_out = dict(model.offer_search.ruled_out)
     for offer in offers:
         violated = first_violated(settings.constraints, offer, staying, more_to_come=more_to_come)
@@ -217,7 +229,7 @@ def _ruled_out_agents(
             framework_id := _other_reserving_framework(offer, model.record)
         ):
             reason = f"what framework {framework_id} has reserved"
-        if goes_down(model, offer.unavailability, unix_now):
+        if maintenance_is_near(model, offer.unavailability, unix_now):
             reason = MAINTENANCE
         if reason:
             ruled_out[offer.agent_id] = reason
@@ -242,10 +254,11 @@ def _may_host_new_member(model: Model, offer_id: str, staying: Sequence[Member])
     if not model.store.loaded:
         return True  # It is not known yet where the members run.
     agent_id = model.offers[offer_id].offer.agent_id
-    placed_members = (*staying, *leaving(model.record))
+    placed_members = (*staying, *leaving_voters(model.record))
     occupied = any(member.agent_id == agent_id for member in placed_members)
     if occupied and model.settings.single_instance_per_agent:
         return False
     return (
-        agent_id not in model.offer_search.ruled_out and agent_id not in model.agents_of_the_past()
+        agent_id not in model.offer_search.ruled_out
+        and agent_id not in model.agents_with_former_members()
     )

@@ -11,38 +11,38 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.change_log.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
-from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
-from etcdmesos.cluster.backups.checks import take_check_failure
-from etcdmesos.cluster.backups.drills import take_drill_outcome
-from etcdmesos.cluster.backups.endings import take_mark_outcome
-from etcdmesos.cluster.backups.observe import take_backup_outcome
-from etcdmesos.cluster.backups.survey import take_survey_failure
-from etcdmesos.cluster.closing.stages import take_alarm_outcome
-from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
-from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
-from etcdmesos.cluster.defrag.running import take_defrag_outcome
+from etcdmesos.cluster.backups.change_log import forward_to_follower, handle_save_hash_outcome
+from etcdmesos.cluster.backups.checks import handle_check_failure
+from etcdmesos.cluster.backups.drills import handle_drill_outcome
+from etcdmesos.cluster.backups.endings import handle_mark_uninstalled_outcome
+from etcdmesos.cluster.backups.observe import handle_backup_outcome
+from etcdmesos.cluster.backups.survey import handle_log_listing_failure
+from etcdmesos.cluster.closing.stages import handle_closing_alarm_outcome
+from etcdmesos.cluster.corruption.comparing import handle_comparison_failure
+from etcdmesos.cluster.corruption.suspect_log import handle_mark_suspect_log_outcome
+from etcdmesos.cluster.defrag.running import handle_defrag_outcome
 from etcdmesos.cluster.health.probes import next_probe_at
-from etcdmesos.cluster.membership.leader_transfer import take_handover_outcome
-from etcdmesos.cluster.migration.adoption import not_found
-from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
-from etcdmesos.cluster.observe.store import uninstalled
-from etcdmesos.cluster.observe.tasks import explain_end, take_silence
+from etcdmesos.cluster.membership.leader_transfer import handle_leader_transfer_outcome
+from etcdmesos.cluster.migration.adoption import handle_external_cluster_not_found
+from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_resubscribe
+from etcdmesos.cluster.observe.store import uninstalled_message
+from etcdmesos.cluster.observe.tasks import confirm_death_if_silent, explain_task_exit
 from etcdmesos.cluster.queries.alarms import NOSPACE
-from etcdmesos.cluster.reseed.newer import take_search_failure
-from etcdmesos.cluster.reseed.quorum_watch import stop_watching
-from etcdmesos.cluster.restore.observe import take_restore_outcome
+from etcdmesos.cluster.reseed.newer import handle_log_search_failure
+from etcdmesos.cluster.reseed.quorum_watch import reset_quorum_loss_timer
+from etcdmesos.cluster.restore.observe import handle_restore_command_failure
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink
-from etcdmesos.etcd.errors import refuses
+from etcdmesos.etcd.errors import is_auth_or_tls_error
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 OUTCOMES = (e.CommandDone, e.CommandFailed, e.CommandUnknown)
 
 
-def take_outcome(context: Context) -> Context:
+def handle_command_result(context: Context) -> Context:
     """Pass a command's result to the handler for that type of command, if there is one."""
     event = context.event
     assert isinstance(event, OUTCOMES)
@@ -58,8 +58,8 @@ def _error_message(context: Context) -> str:
 def _handle_member_probe_failure(context: Context, command: c.Command) -> Context:
     """Record that a member did not answer its probe, and schedule the next probe."""
     assert isinstance(command, c.ProbeMember)
-    view = context.model.view(command.member)
-    if refuses(_error_message(context)):
+    view = context.model.member_view(command.member)
+    if is_auth_or_tls_error(_error_message(context)):
         return _handle_probe_denied(context, command.member, view)
     failing_since = context.now if view.failing_since is None else view.failing_since
     failed_view = evolve(
@@ -67,11 +67,13 @@ def _handle_member_probe_failure(context: Context, command: c.Command) -> Contex
         failing_since=failing_since,
         failure=_error_message(context),
         refusal="",
-        probe_at=next_probe_at(context.model, command.member, context.now, failing_since),
+        next_probe_at=next_probe_at(context.model, command.member, context.now, failing_since),
     )
-    context = context.update(views={**context.model.views, command.member: failed_view})
+    context = context.update(
+        member_views={**context.model.member_views, command.member: failed_view}
+    )
     member = context.model.record.member(command.member)
-    return context if member is None else take_silence(context, member)
+    return context if member is None else confirm_death_if_silent(context, member)
 
 
 def _handle_probe_denied(context: Context, name: str, view: MemberView) -> Context:
@@ -84,41 +86,41 @@ def _handle_probe_denied(context: Context, name: str, view: MemberView) -> Conte
         failing_since=None,
         failure="",
         refusal=_error_message(context),
-        probe_at=next_probe_at(context.model, name, context.now),
+        next_probe_at=next_probe_at(context.model, name, context.now),
     )
-    return context.update(views={**context.model.views, name: denied_view})
+    return context.update(member_views={**context.model.member_views, name: denied_view})
 
 
 def _handle_signing_failure(context: Context, _command: c.Command) -> Context:
     """Keep the error for the status.  The executor repeats its request for a certificate."""
-    return context.update(uncertified=_error_message(context))
+    return context.update(certificate_failure=_error_message(context))
 
 
 def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Context:
     """Record that etcd did not commit the test write, and schedule another via the next member."""
-    progress = context.model.progress
+    progress = context.model.write_probe
     failing_since = context.now if progress.failing_since is None else progress.failing_since
     failed_view = evolve(
         progress,
         failing_since=failing_since,
         failure=_error_message(context),
-        probe_at=next_probe_at(context.model, "", context.now, failing_since),
+        next_probe_at=next_probe_at(context.model, "", context.now, failing_since),
         tries=progress.tries + 1,
     )
-    return context.update(progress=failed_view)
+    return context.update(write_probe=failed_view)
 
 
 def _handle_master_state_failure(context: Context, command: c.Command) -> Context:
     """Schedule another attempt to read the master's state."""
     assert isinstance(command, c.ReadMasterState)
-    if command.subscription != context.model.mesos.number:
+    if command.subscription != context.model.mesos.subscription_number:
         return context  # An earlier subscription sent this request.  The current one sends its own.
     # A new framework reads the state before it subscribes, so this counts as a failed subscription.
     unregistered = not (context.model.mesos.subscribed or context.model.record.framework_id)
     if unregistered and not context.model.store.rebuilding:
-        return not_subscribed(context, _error_message(context))
+        return schedule_resubscribe(context, _error_message(context))
     mesos = context.model.mesos
-    retry_at = context.now + mesos.state_wait
+    retry_at = context.now + mesos.read_state_wait
     return context.update(mesos=evolve(mesos, read_state_at=retry_at))
 
 
@@ -126,7 +128,7 @@ def _handle_stderr_read_failure(context: Context, command: c.Command) -> Context
     """Add to a failed task's status that its executor's stderr could not be read."""
     assert isinstance(command, c.ReadLastWords)
     explanation = f"its stderr cannot be read: {_error_message(context)}"
-    return explain_end(context, command.member, command.status, explanation)
+    return explain_task_exit(context, command.member, command.status, explanation)
 
 
 def _handle_launch_result(context: Context, command: c.Command) -> Context:
@@ -137,10 +139,12 @@ def _handle_launch_result(context: Context, command: c.Command) -> Context:
     context = _decline_later(context, command.offer_ids)
     if isinstance(context.event, e.CommandUnknown):
         recorded = (
-            task for task in command.tasks if context.model.record.owner(task.id) is not None
+            task
+            for task in command.tasks
+            if context.model.record.member_of_task(task.id) is not None
         )
         task_ids = [task.id for task in recorded if not context.model.known_dead(task.id)]
-        return context.update(mesos=context.model.mesos.asking_for(task_ids, context.now))
+        return context.update(mesos=context.model.mesos.with_reconcile_due(task_ids, context.now))
     dropped = {
         task.id: TaskStatus(
             task_id=task.id,
@@ -152,7 +156,7 @@ def _handle_launch_result(context: Context, command: c.Command) -> Context:
     }
     record = context.model.record
     for status in dropped.values():
-        record = record.with_end(status.task_id, status.state.value)
+        record = record.with_task_exit(status.task_id, status.state.value)
     return context.update(tasks={**context.model.tasks, **dropped}, record=record)
 
 
@@ -164,7 +168,10 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
     """
     decline_at = context.now + context.model.settings.reconcile_first
     return context.update(
-        unreturned={**context.model.unreturned, **dict.fromkeys(offer_ids, decline_at)}
+        offers_to_decline={
+            **context.model.offers_to_decline,
+            **dict.fromkeys(offer_ids, decline_at),
+        }
     )
 
 
@@ -220,20 +227,22 @@ def _handle_revive_result(context: Context, command: c.Command) -> Context:
     """
     if isinstance(context.event, e.CommandDone):
         return context
-    return stop_watching(_handle_suppress_result(context, command))
+    return reset_quorum_loss_timer(_handle_suppress_result(context, command))
 
 
 def _handle_subscribe_result(context: Context, _command: c.Command) -> Context:
     """Schedule another SUBSCRIBE after a failure, unless the scheduler is subscribed by now."""
     if isinstance(context.event, e.CommandDone) or context.model.mesos.subscribed:
         return context
-    return not_subscribed(context, _error_message(context))
+    return schedule_resubscribe(context, _error_message(context))
 
 
 def _handle_member_list_failure(context: Context, _command: c.Command) -> Context:
     """Record why etcd's member list could not be read, and delay the next request."""
     retry_at = context.now + context.model.settings.change_first
-    view = evolve(context.model.membership, ask_at=retry_at, failure=_error_message(context))
+    view = evolve(
+        context.model.membership, next_request_at=retry_at, failure=_error_message(context)
+    )
     return context.update(membership=view)
 
 
@@ -259,21 +268,21 @@ def _handle_membership_change_result(context: Context, _command: c.Command) -> C
         if context.now < rejected_since + settings.unsettled_limit:
             waiting_view = evolve(
                 view,
-                listing=None,
+                member_list=None,
                 failure=_error_message(context),
                 unsettled_since=rejected_since,
-                ask_at=context.now + settings.unsettled_again,
+                next_request_at=context.now + settings.unsettled_again,
             )
             return context.update(membership=waiting_view)
     succeeded = isinstance(context.event, e.CommandDone)
     failures = 0 if succeeded else view.failures + 1
-    wait = doubling(settings.change_first, settings.change_most, failures)
+    wait = exponential_backoff(settings.change_first, settings.change_most, failures)
     updated_view = evolve(
         view,
-        listing=None,
+        member_list=None,
         failures=failures,
         failure=_error_message(context),
-        ask_at=context.now + wait,
+        next_request_at=context.now + wait,
     )
     return context.update(membership=updated_view)
 
@@ -284,14 +293,14 @@ def _handle_teardown_result(context: Context, _command: c.Command) -> Context:
     Otherwise either the master reports the removal later, or the uninstall repeats the call.
     """
     if isinstance(context.event, e.CommandDone):
-        return framework_removed(_set_operator_task_error(context), "torn down")
+        return mark_framework_removed(_set_operator_task_error(context), "torn down")
     return _set_operator_task_error(context)
 
 
 def _handle_delete_record_result(context: Context, command: c.Command) -> Context:
     """Exit if the record was deleted, which completes the uninstall.  Otherwise reload it."""
     if isinstance(context.event, e.CommandDone):
-        return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
+        return context.emit(c.Exit(status=0, reason=uninstalled_message(context.model)))
     return _handle_record_removal_failure(context, command)
 
 
@@ -299,7 +308,7 @@ def _handle_record_removal_failure(context: Context, _command: c.Command) -> Con
     """Reload the record after a delay, because an attempt to archive or delete it has failed."""
     retry_at = context.now + context.model.settings.subscribe_first
     return _set_operator_task_error(context).update(
-        store=StoreLink(reason=_error_message(context), load_at=retry_at)
+        store=StoreLink(reason=_error_message(context), next_load_at=retry_at)
     )
 
 
@@ -315,7 +324,7 @@ def _handle_disarm_result(context: Context, command: c.Command) -> Context:
     CORRUPT needs no handling: its request is repeated for as long as members report the alarm.
     """
     assert isinstance(command, c.DisarmAlarm)
-    return take_defrag_outcome(context, command) if command.alarm.kind == NOSPACE else context
+    return handle_defrag_outcome(context, command) if command.alarm.kind == NOSPACE else context
 
 
 def _handle_reply_result(context: Context, command: c.Command) -> Context:
@@ -348,29 +357,29 @@ _RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]]
     c.PutRecordAside: _handle_record_removal_failure,
     **dict.fromkeys(
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),
-        take_backup_outcome,
+        handle_backup_outcome,
     ),
-    **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), tell_follower),
-    c.CheckRestorable: take_check_failure,
-    c.ListLogs: take_survey_failure,
-    c.DrillBackup: take_drill_outcome,
-    c.MarkUninstalled: take_mark_outcome,
-    c.SaveDrill: take_drill_outcome,
-    c.SaveHash: take_hash_outcome,
-    c.MarkSuspectLog: take_marks_outcome,
-    c.CheckBackup: take_restore_outcome,
-    c.PublishSnapshot: take_restore_outcome,
-    c.FindStoredChanges: take_search_failure,
+    **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), forward_to_follower),
+    c.CheckRestorable: handle_check_failure,
+    c.ListLogs: handle_log_listing_failure,
+    c.DrillBackup: handle_drill_outcome,
+    c.MarkUninstalled: handle_mark_uninstalled_outcome,
+    c.SaveDrill: handle_drill_outcome,
+    c.SaveHash: handle_save_hash_outcome,
+    c.MarkSuspectLog: handle_mark_suspect_log_outcome,
+    c.CheckBackup: handle_restore_command_failure,
+    c.PublishSnapshot: handle_restore_command_failure,
+    c.FindStoredChanges: handle_log_search_failure,
     c.ListMembers: _handle_member_list_failure,
     c.AddLearner: _handle_membership_change_result,
     c.PromoteLearner: _handle_membership_change_result,
     c.RemoveMember: _handle_membership_change_result,
-    c.MoveLeader: take_handover_outcome,
-    c.Defragment: take_defrag_outcome,
+    c.MoveLeader: handle_leader_transfer_outcome,
+    c.Defragment: handle_defrag_outcome,
     c.DisarmAlarm: _handle_disarm_result,
-    c.StopWrites: take_alarm_outcome,
-    c.AllowWrites: take_alarm_outcome,
-    c.HashMembers: take_comparison_outcome,
+    c.StopWrites: handle_closing_alarm_outcome,
+    c.AllowWrites: handle_closing_alarm_outcome,
+    c.HashMembers: handle_comparison_failure,
     c.AnswerOperator: _handle_reply_result,
-    c.FindOutsiders: not_found,
+    c.FindOutsiders: handle_external_cluster_not_found,
 }

@@ -7,10 +7,10 @@ from etcdmesos.cluster.state.model import Context
 
 def end_pause(context: Context) -> Context:
     """Remove the pause from the record.  Timeouts of members that failed during it start now."""
-    return context.update_record(pause=None).update(apart_since={})
+    return context.update_record(pause=None).update(disconnected_since={})
 
 
-def watch_pause(context: Context) -> Context:
+def set_pause_timer(context: Context) -> Context:
     """Set a timer for the end of the pause, if it has a time limit."""
     pause = context.model.record.pause
     if pause is None or not pause.until:

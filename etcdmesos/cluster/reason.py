@@ -854,15 +854,17 @@ def _detail_to_json(value: Any) -> Any:
     return value.to_json() if isinstance(value, Reason) else value
 
 
-def of_a_task(code: Code, member: str, status: TaskStatus, **about: str) -> Reason:
+def task_status_reason(code: Code, member: str, status: TaskStatus, **about: str) -> Reason:
     """Return a reason with the state of the member's task, and the cause that Mesos gives."""
     return Reason(code, member=member, state=status.state.value, said=status.cause, **about)
 
 
-def of_an_end(member: str, status: TaskStatus) -> Reason:
+def member_death_reason(member: str, status: TaskStatus) -> Reason:
     """Return the reason that `member` has died, or was declared dead by the operator."""
     declared = status.state is TaskState.GONE_BY_OPERATOR
-    return of_a_task(Code.MEMBER_DECLARED_DEAD if declared else Code.MEMBER_DEAD, member, status)
+    return task_status_reason(
+        Code.MEMBER_DECLARED_DEAD if declared else Code.MEMBER_DEAD, member, status
+    )
 
 
 def refusal(text: str) -> Reason:
@@ -875,12 +877,14 @@ def mebibytes(size_bytes: int) -> str:
     return f"{size_bytes / (1024 * 1024):.1f} MiB"
 
 
-def sentence(reasons: Iterable[Reason]) -> str:
+def join_reasons(reasons: Iterable[Reason]) -> str:
     """Join the texts of `reasons` into one line, even if a quoted message has several lines."""
     return " ".join("; ".join(map(str, reasons)).split())
 
 
-def pattern(code: Code, mark: Callable[[str], str], *, optional_parts: bool = True) -> str:
+def text_with_placeholders(
+    code: Code, mark: Callable[[str], str], *, optional_parts: bool = True
+) -> str:
     """Return the text of `code` for documentation, with placeholders instead of details.
 
     `mark` turns a detail's name into its placeholder.  Counts use their plural form.

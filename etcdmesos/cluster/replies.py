@@ -46,12 +46,12 @@ def refused_dry_run(blocker: Reason, *lines: str) -> dict[str, Any]:
 
 def request_blocker(model: Model) -> Reason | None:
     """Return why this scheduler cannot save any request now, or None."""
-    return None if model.in_charge else refusal(f"not now: {readiness_blocker(model)}")
+    return None if model.may_change_record else refusal(f"not now: {readiness_blocker(model)}")
 
 
 def member_blocker(model: Model, name: str) -> Reason | None:
     """Return a refusal that lists the members if none of them is called `name`, or else None."""
-    error = model.record.unknown(name)
+    error = model.record.unknown_member_blocker(name)
     return refusal(error) if error else None
 
 

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.restore import RestorePoint
 
 
-def room(model: Model) -> int:
+def max_snapshot_bytes(model: Model) -> int:
     """Return the size in bytes up to which a rebuilt snapshot keeps the change log's history.
 
     That is 80% of the smallest quota, so that the members still have room for writes.
@@ -23,7 +23,7 @@ def room(model: Model) -> int:
     return int(0.8 * min([model.settings.quota_bytes, *quotas]))
 
 
-def awaits_answer(model: Model) -> bool:
+def backup_command_in_progress(model: Model) -> bool:
     """Return whether a command to check or publish a backup is in progress."""
     return model.under_way(CheckBackup, PublishSnapshot) is not None
 
@@ -33,18 +33,20 @@ def publish_snapshot(context: Context, point: RestorePoint, deadline: float) -> 
 
     A URL stops working when its scheduler exits, so a new scheduler requests its own.
     """
-    view = context.model.restoring
-    if awaits_answer(context.model) or view.url:
+    view = context.model.restore_view
+    if backup_command_in_progress(context.model) or view.url:
         return context
-    if context.now < view.again_at:
-        return context.wake_by(view.again_at)
-    command = PublishSnapshot(point=point, seconds=deadline - context.now, room=room(context.model))
+    if context.now < view.retry_at:
+        return context.wake_by(view.retry_at)
+    command = PublishSnapshot(
+        point=point, seconds=deadline - context.now, room=max_snapshot_bytes(context.model)
+    )
     return context.ask(command)
 
 
-def end_loan(context: Context) -> Context:
+def revoke_download_url(context: Context) -> Context:
     """Revoke the download URL, if there is one."""
-    if not context.model.restoring.url:
+    if not context.model.restore_view.url:
         return context
-    view = evolve(context.model.restoring, url="")
-    return context.update(restoring=view).emit(UnpublishSnapshot())
+    view = evolve(context.model.restore_view, url="")
+    return context.update(restore_view=view).emit(UnpublishSnapshot())

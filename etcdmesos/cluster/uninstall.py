@@ -13,13 +13,13 @@ from attrs import evolve
 from etcdmesos.cluster.backups.endings import end_own_timeline
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
-from etcdmesos.cluster.snapshot_download import end_loan
+from etcdmesos.cluster.snapshot_download import revoke_download_url
 from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.volumes import SETTLED, leave_volumes
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.cluster.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_uninstall(context: Context) -> Context:
@@ -29,20 +29,20 @@ def plan_uninstall(context: Context) -> Context:
     is deleted only if this process was started with -uninstall: without a record, a standby or a
     restarted scheduler would bootstrap a new cluster.
     """
-    context = end_loan(context)
+    context = revoke_download_url(context)
     model = context.model
     if model.under_way(Teardown):
         return context
     if isinstance(context.event, UninstallAsked):
         # Kill nothing until the request is saved, because a kill is repeated once it is decided.
-        return context.wake_by(context.now + SOON)
+        return context.wake_by(context.now + NEXT_STEP_DELAY)
     # Mark the backups as uninstalled, or they would block the next cluster of this name.
     context, marking_backups = end_own_timeline(context)
-    if model.framework_is_over:
+    if model.framework_uninstalled:
         if marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
             return context
         return gate.tear_down(context)
-    remaining_tasks = tasks_left(model)
+    remaining_tasks = tasks_to_stop(model)
     task_deadline = model.phase_since + 2 * (model.settings.grace + model.settings.kill_again)
     if remaining_tasks and context.now < task_deadline:
         return _stop_tasks(context, remaining_tasks.values()).wake_by(task_deadline)
@@ -52,7 +52,7 @@ def plan_uninstall(context: Context) -> Context:
     if all(volume.agent_id in model.gone_agents and not volume.asked for volume in volumes):
         # Their agents are gone for good, so wait only briefly.  If the machines had returned under
         # new agent IDs, Mesos would offer the volumes within this time.
-        volume_deadline = model.phase_since + SETTLED
+        volume_deadline = model.phase_since + VOLUME_REOFFER_SECONDS
     if volumes and context.now < volume_deadline:
         # A task that has returned with its agent would keep its volume in use.
         return _stop_tasks(context, remaining_tasks.values()).wake_by(volume_deadline)
@@ -73,13 +73,13 @@ def _release_member_volumes(context: Context) -> Context:
     record = context.model.record
     if not any(member.volume for member in (*record.members, *record.lost_members)):
         return context
-    return leave_volumes(context, (*record.members, *record.lost_members)).update_record(
+    return retire_volumes(context, (*record.members, *record.lost_members)).update_record(
         members=tuple(evolve(member, volume=0.0) for member in record.members),
         lost_members=tuple(evolve(member, volume=0.0) for member in record.lost_members),
     )
 
 
-def tasks_left(model: Model) -> dict[str, StopTask]:
+def tasks_to_stop(model: Model) -> dict[str, StopTask]:
     """Return a StopTask, by task ID, for each reachable task that may still be running.
 
     Mesos kills an unreachable task when its agent returns, because the framework is gone by then.
@@ -88,9 +88,9 @@ def tasks_left(model: Model) -> dict[str, StopTask]:
         task.id: StopTask.of(task)
         for member in model.record.members
         for task in member.tasks
-        if not model.known_dead(task.id) and task.id not in model.out_of_reach
+        if not model.known_dead(task.id) and task.id not in model.unreachable_since
     }
     return {
         **recorded,
-        **{task_id: StopTask.of(status) for task_id, status in model.strays().items()},
+        **{task_id: StopTask.of(status) for task_id, status in model.stray_tasks().items()},
     }

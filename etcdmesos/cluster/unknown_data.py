@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.record import (
     RecordedTask,
     Role,
     Step,
-    number_of,
+    task_number,
 )
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.tasks import TaskState
@@ -45,7 +45,9 @@ def placeholder_task(member: Member, record: Record) -> RecordedTask:
 
     The member's next task is numbered after the placeholder.
     """
-    last_number = number_of(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
+    last_number = (
+        task_number(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
+    )
     task_id = f"{member.name}-{last_number + SKIPPED_TASKS}"
     return RecordedTask(
         id=task_id,
@@ -53,7 +55,7 @@ def placeholder_task(member: Member, record: Record) -> RecordedTask:
         agent_id=member.agent_id,
         executor_id=task_id,
         ended=TaskState.GONE.value,
-        given=member.given,
+        given=member.launch_config,
     )
 
 

@@ -16,16 +16,16 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import NOWHERE, LeftVolume, Member, Record
+from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
 from etcdmesos.cluster.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, claim_of, volume_id
 
-SETTLED = 5.0
+VOLUME_REOFFER_SECONDS = 5.0
 """Mesos offers an existing volume within this many seconds, also after a failed destruction."""
 RECONCILE_INTERVAL_SECONDS = 15.0
 """The master is asked this often whether a former member's task or agent is gone."""
-IN_VAIN = 60.0
+MISSING_VOLUME_TIMEOUT_SECONDS = 60.0
 """An uninstall waits this many seconds for a volume that is missing from its agent's offers.  Other
 frameworks of the role hold an offer for less time, so by then the volume must have been removed."""
 MAX_REMEMBERED_VOLUMES = 200
@@ -38,7 +38,7 @@ requested only in the first minute of every hour, because the agent may be away 
 ever."""
 
 
-def leave_volumes(
+def retire_volumes(
     context: Context, members: Iterable[Member], *, keep: float = 0.0, disposable: bool = False
 ) -> Context:
     """Record that `members` no longer need their volumes, so that these will be destroyed.
@@ -60,14 +60,14 @@ def leave_volumes(
         and member.name not in already_recorded
         # Skip members that a rebuild of the record found on no agent.  Their volumes are unread,
         # and become leftovers when an agent offers them.
-        and not member.agent_id.startswith(NOWHERE)
+        and not member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
     ]
     return context.update(record=_with_left_volumes(record, unneeded)) if unneeded else context
 
 
-def _volume_of(record: Record, member: Member, since: float) -> LeftVolume:
+def _volume_of(record: Record, member: Member, since: float) -> FormerMemberVolume:
     """Return the record's entry for the volume of `member`, unused from the Unix time `since`."""
-    return LeftVolume(
+    return FormerMemberVolume(
         member=member.name,
         framework_id=record.framework_id,
         size=member.volume,
@@ -78,7 +78,7 @@ def _volume_of(record: Record, member: Member, since: float) -> LeftVolume:
     )
 
 
-def give_up_volumes(context: Context, names: Collection[str]) -> Context:
+def mark_volumes_disposable(context: Context, names: Collection[str]) -> Context:
     """Record that no cluster needs the data on the volumes of the former members `names`."""
     unix_now = context.model.unix_time(context.now)
     volumes = tuple(
@@ -88,7 +88,7 @@ def give_up_volumes(context: Context, names: Collection[str]) -> Context:
     return context.update_record(volumes_left=volumes)
 
 
-def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:
+def save_unknown_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     """Add the volumes in `offers` that the record does not know to the record.
 
     A volume of a member that the record has not launched yet suggests that the record is outdated.
@@ -97,18 +97,20 @@ def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     model = context.model
     unix_now = model.unix_time(context.now)
     record = model.record
-    updated = with_found(record, offers, unix_now, model.settings.keep_for)
+    updated = with_unknown_volumes(record, offers, unix_now, model.settings.keep_for)
     if updated is record:
         return context
     newer_members = {
         volume.member for volume in updated.volumes_left if is_newer(record, volume.member)
     }
     if newer_members and not record.uninstalling:
-        return context.update(unexpected=model.unexpected | newer_members)
+        return context.update(newer_than_record=model.newer_than_record | newer_members)
     return context.update(record=updated)
 
 
-def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: float) -> Record:
+def with_unknown_volumes(
+    record: Record, offers: Iterable[Offer], unix_now: float, keep: float
+) -> Record:
     """Return `record` with the volumes and reservations of forgotten members in `offers`.
 
     If an agent loses power while they are being released, it has them again when it returns.  The
@@ -117,7 +119,7 @@ def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: f
     """
     known = _members_with_known_volumes(record)
     may_have_data = (record.served or record.leftovers) and not record.uninstalling
-    discovered: dict[str, LeftVolume] = {}
+    discovered: dict[str, FormerMemberVolume] = {}
     for offer in offers:
         for resource in offer.resources:
             claim = claim_of(resource)
@@ -128,7 +130,7 @@ def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: f
                 member = member_from_volume(offer, claim.member, resource.amount)
                 record = record.with_leftovers(unread_leftover(member, record, unix_now))
             if is_volume or claim.member not in discovered:
-                discovered[claim.member] = LeftVolume(
+                discovered[claim.member] = FormerMemberVolume(
                     member=claim.member,
                     framework_id=claim.framework_id,
                     size=resource.amount if is_volume else 0.0,
@@ -141,7 +143,7 @@ def with_found(record: Record, offers: Iterable[Offer], unix_now: float, keep: f
     return _with_left_volumes(record, discovered.values())
 
 
-def _with_left_volumes(record: Record, added: Iterable[LeftVolume]) -> Record:
+def _with_left_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> Record:
     """Return `record` with `added` among its left volumes, dropping the oldest beyond the limit."""
     volumes = (*record.volumes_left, *added)[-MAX_REMEMBERED_VOLUMES:]
     return record if volumes == record.volumes_left else evolve(record, volumes_left=volumes)
@@ -158,7 +160,7 @@ def _members_with_known_volumes(record: Record) -> set[str]:
     return current | lost | {volume.member for volume in record.volumes_left}
 
 
-def offers_wanted(model: Model, now: float) -> bool:
+def volumes_need_offers(model: Model, now: float) -> bool:
     """Return whether offers are needed now to destroy the volumes of former members."""
     unix_now = model.unix_time(now)
     volumes = model.record.volumes_left
@@ -192,10 +194,10 @@ def _check_for_gone_agents(context: Context) -> Context:
     The answer shows whether the agent is gone for good.
     """
     model = context.model
-    if not (model.mesos.subscribed and offers_wanted(model, context.now)):
+    if not (model.mesos.subscribed and volumes_need_offers(model, context.now)):
         return context
-    if context.now < model.ask_for_gone_at:
-        return context.wake_by(model.ask_for_gone_at)
+    if context.now < model.check_gone_agents_at:
+        return context.wake_by(model.check_gone_agents_at)
     tasks = tuple(
         (f"{volume.member}-1", volume.agent_id)
         for volume in model.record.volumes_left
@@ -204,7 +206,9 @@ def _check_for_gone_agents(context: Context) -> Context:
     if not tasks:
         return context
     next_at = context.now + RECONCILE_INTERVAL_SECONDS
-    return context.update(ask_for_gone_at=next_at).wake_by(next_at).emit(Reconcile(tasks=tasks))
+    return (
+        context.update(check_gone_agents_at=next_at).wake_by(next_at).emit(Reconcile(tasks=tasks))
+    )
 
 
 def _destroy_offered(context: Context, offer: Offer) -> Context:
@@ -233,23 +237,23 @@ def _forget_gone_volumes(context: Context) -> Context:
     return context.wake_by(context.now + min(deadlines) - unix_now) if deadlines else context
 
 
-def _is_gone(model: Model, volume: LeftVolume, unix_now: float) -> bool:
+def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
     """Return whether the volume no longer exists, as far as the scheduler can know."""
     gone_at = _presumed_gone_at(model, volume)
     if gone_at is not None:
         return unix_now >= gone_at
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
-    offering_agents -= {kill.agent_id for kill in model.kills.values()}
+    offering_agents -= {kill.agent_id for kill in model.pending_kills.values()}
     missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents
     if volume.started:
-        waiting_since = model.unix_time(max(model.mesos.since, model.phase_since))
-        return missing_at_uninstall and unix_now >= waiting_since + IN_VAIN
+        waiting_since = model.unix_time(max(model.mesos.subscribed_at, model.phase_since))
+        return missing_at_uninstall and unix_now >= waiting_since + MISSING_VOLUME_TIMEOUT_SECONDS
     # The member never ran.  If its launch failed, the volume was never created, and its agent will
     # never offer it although no task uses it.
     return missing_at_uninstall or unix_now >= volume.since + OFFER_SEARCH_SECONDS
 
 
-def _presumed_gone_at(model: Model, volume: LeftVolume) -> float | None:
+def _presumed_gone_at(model: Model, volume: FormerMemberVolume) -> float | None:
     """Return the Unix time from which the volume counts as gone, or None if that is unknown.
 
     By that time Mesos would have offered the volume again if it still existed.
@@ -262,23 +266,23 @@ def _presumed_gone_at(model: Model, volume: LeftVolume) -> float | None:
     if volume.asked:
         # Count only the time in which an offer could have been seen: nothing was offered before
         # the subscription, and no offer was used in another phase.
-        since = max(model.mesos.since, model.phase_since)
-        return max(volume.asked, model.unix_time(since)) + SETTLED
+        since = max(model.mesos.subscribed_at, model.phase_since)
+        return max(volume.asked, model.unix_time(since)) + VOLUME_REOFFER_SECONDS
     return None
 
 
-def abandoned(record: Record) -> Iterator[Reason]:
+def abandoned_volume_warnings(record: Record) -> Iterator[Reason]:
     """Yield a warning about the volumes on absent agents that an uninstall could not destroy."""
     if volumes := tuple(_describe_volume(record, volume) for volume in record.volumes_left):
         yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
 
 
-def with_abandoned(text: str, record: Record) -> str:
+def with_abandoned_volume_warning(text: str, record: Record) -> str:
     """Return the uninstall message `text`, followed by any warning about abandoned volumes."""
-    return "; ".join([text, *map(str, abandoned(record))])
+    return "; ".join([text, *map(str, abandoned_volume_warnings(record))])
 
 
-def gone_with_agents(before: Record, after: Model) -> Iterator[Reason]:
+def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:
     """Yield a warning for each volume that a step forgot because its agent was marked gone."""
     if before is after.record or not after.gone_agents:
         return
@@ -288,7 +292,7 @@ def gone_with_agents(before: Record, after: Model) -> Iterator[Reason]:
             yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_describe_volume(before, volume))
 
 
-def _volumes_by_member(record: Record) -> dict[str, LeftVolume]:
+def _volumes_by_member(record: Record) -> dict[str, FormerMemberVolume]:
     """Return every volume in the record, by member name.
 
     Volumes in use are included, because one step may both leave and forget a member's volume.
@@ -304,7 +308,7 @@ def _volumes_by_member(record: Record) -> dict[str, LeftVolume]:
     return {volume.member: volume for volume in (*in_use, *record.volumes_left)}
 
 
-def _describe_volume(record: Record, volume: LeftVolume) -> str:
+def _describe_volume(record: Record, volume: FormerMemberVolume) -> str:
     """Return the volume's ID in Mesos and its hostname, for use in messages."""
     claim = Claim(
         framework_id=volume.framework_id, cluster=record.cluster_name, member=volume.member

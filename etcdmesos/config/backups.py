@@ -13,7 +13,7 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.retention import Keep
-from etcdmesos.backups.source import Source, shown
+from etcdmesos.backups.source import Source, redact_source
 from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import (
@@ -135,7 +135,7 @@ def _restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
         if source is not None and source.folder:
             source_access(config, source.folder)
     except BadUsage as error:
-        raise BadUsage(f"-restore-from={shown(text)}: {error}") from None
+        raise BadUsage(f"-restore-from={redact_source(text)}: {error}") from None
     restore = RestoreSettings(
         source=source,
         typed_at=config.restore_at if source else "",

@@ -18,7 +18,13 @@ from etcdmesos.adapters.certificates.identity import (
     TrialMember,
     of_files,
 )
-from etcdmesos.certificates.contents import DAY, LONGEST_NAME, members_name, of_member, of_scheduler
+from etcdmesos.certificates.contents import (
+    DAY,
+    MAX_NAME_LENGTH,
+    member_contents,
+    members_name,
+    scheduler_contents,
+)
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
 from etcdmesos.config.tls import tls_files
@@ -53,7 +59,7 @@ class Certificates:
             _check_member_certificates(config, authority)
         tls_identity = ca.signed_by_itself(
             authority,
-            f"scheduler of {config.cluster_name}"[:LONGEST_NAME],
+            f"scheduler of {config.cluster_name}"[:MAX_NAME_LENGTH],
             members_name(config.framework),
             certificate_lifetime(config),
             _now,
@@ -80,10 +86,10 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
             f"-ca-cert-file={certificate}: has expired ({iso(authority.until)}): renew it, or "
             "create a new CA with etcd-mesos-ctl ca init"
         )
-    trial = of_member(
+    trial = member_contents(
         framework=config.framework,
         member="trial",
-        places=(),
+        hosts=(),
         now=_now(),
         lifetime=DAY,
         domain=config.certificate_domain,
@@ -122,14 +128,14 @@ def admin_identity(authority: Authority, listen: str, advertised: str) -> Identi
     now = _now()
     # A scheduler that listens on all addresses also has local clients.
     local_names = (socket.gethostname(), socket.getfqdn(), "localhost", "127.0.0.1", "::1")
-    contents = partial(of_scheduler, now=now, lifetime=authority.until - now)
+    contents = partial(scheduler_contents, now=now, lifetime=authority.until - now)
     try:
-        authority.try_out(contents(places=(advertised,)))
+        authority.try_out(contents(hosts=(advertised,)))
     except NotAccepted as error:
         raise BadUsage(
             f"-admin-tls: the CA in -ca-cert-file is not allowed to sign for {advertised}: {error}"
         ) from None
-    issued = authority.issue(authority.fitting(contents(places=(listen, advertised, *local_names))))
+    issued = authority.issue(authority.fitting(contents(hosts=(listen, advertised, *local_names))))
     return Identity(
         authorities=authority.certificates, certificate=issued.certificate, key=issued.key
     )

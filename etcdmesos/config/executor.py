@@ -53,6 +53,6 @@ def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Set
         etcd_binary=config.etcd_bin,
         checkpoint=environment.get("MESOS_CHECKPOINT") == "1",
         serve_when_drained=config.serve_when_drained,
-        tool=Tool.of(environment.get(TOOL_VARIABLE, "")),
+        tool=Tool.parse(environment.get(TOOL_VARIABLE, "")),
         **durations,
     )

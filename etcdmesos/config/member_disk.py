@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from etcdmesos import units
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.disk_budget import MEBIBYTE, NEW_LOG, PROGRAMS, DiskBudget
+from etcdmesos.etcd.disk_budget import MEBIBYTE, NEW_LOG_BYTES, PROGRAMS_BYTES, DiskBudget
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA
 
-_SMALLEST_SANDBOX = PROGRAMS + NEW_LOG + 6 * MEBIBYTE
-_SMALLEST_VOLUME = NEW_LOG + 30 * MEBIBYTE
+_SMALLEST_SANDBOX = PROGRAMS_BYTES + NEW_LOG_BYTES + 6 * MEBIBYTE
+_SMALLEST_VOLUME = NEW_LOG_BYTES + 30 * MEBIBYTE
 """An empty member, and a small database."""
 _SMALL_QUOTA = 20 * MEBIBYTE
 """The default quota is not lowered below this to make room for a reseed."""
@@ -31,7 +31,7 @@ class Quota(NamedTuple):
             return []
         warning = (
             f"a reseed of a full database ({self.size / MEBIBYTE:.0f} MiB) may not fit on a "
-            f"member's disk: set {self.disk.enlarged_for(self.size)} or more"
+            f"member's disk: set {self.disk.flag_to_fit(self.size)} or more"
         )
         return [warning]
 
@@ -42,7 +42,7 @@ def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[s
     `chosen` is the value of quota-backend-bytes, and `options` are etcd's other options.  Raises
     BadUsage.
     """
-    _check("-sandbox-disk-limit", sandbox, PROGRAMS if volume else _SMALLEST_SANDBOX)
+    _check("-sandbox-disk-limit", sandbox, PROGRAMS_BYTES if volume else _SMALLEST_SANDBOX)
     if volume:
         _check("-volume-size", volume, _SMALLEST_VOLUME)
     disk = DiskBudget.of(sandbox, volume, options)

@@ -11,7 +11,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, common_name, of_files
 from etcdmesos.adapters.locator.cluster_finder import admin_address
-from etcdmesos.certificates.contents import is_plain, members_name
+from etcdmesos.certificates.contents import etcd_can_read_pem, members_name
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.errors import BadUsage
@@ -110,7 +110,7 @@ def read_tls_identity(config: ProxyConfig) -> IdentityProvider | None:
 def _check_for_etcd(flag: str, path: str) -> None:
     """Raise BadUsage for a file that would make etcd's proxy crash at every start."""
     try:
-        plain = is_plain(Path(path).read_bytes(), authorities=flag == "ca-cert")
+        plain = etcd_can_read_pem(Path(path).read_bytes(), authorities=flag == "ca-cert")
     except OSError as error:
         raise BadUsage(f"-{flag}-file={path}: {error.strerror}") from None
     if not plain:

@@ -10,16 +10,16 @@ from attrs import field, fields, frozen
 
 from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.adapters.stores.file import directory_of
-from etcdmesos.backups.source import shown
-from etcdmesos.certificates.contents import DAY, LIFETIME
-from etcdmesos.cluster.state.settings import LARGEST, RESEED_TIMEOUT, RunMode, Settings
+from etcdmesos.backups.source import redact_source
+from etcdmesos.certificates.contents import DAY, MEMBER_LIFETIME
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE, RESEED_TIMEOUT, RunMode, Settings
 from etcdmesos.config import syntax
 from etcdmesos.config.etcd_options import EtcdOptions, parse_options
 from etcdmesos.config.master import MasterConfig, zookeeper_url
 from etcdmesos.config.secrets import masked, masked_repr
 from etcdmesos.config.target import TargetConfig, target_url
 from etcdmesos.errors import BadUsage
-from etcdmesos.mesos.containers import image_name
+from etcdmesos.mesos.containers import validate_image_name
 
 DEFAULT_SIZE = 3
 TAKEOVER = 60.0
@@ -71,7 +71,7 @@ class SchedulerConfig(TargetConfig, MasterConfig):
     ca_cert_file: str = ""
     ca_key_file: str = ""
     tls_optional: bool = False
-    certificate_lifetime: float = LIFETIME
+    certificate_lifetime: float = MEMBER_LIFETIME
     certificate_domain: str = ""
 
     # Failure detection and recovery
@@ -91,7 +91,7 @@ class SchedulerConfig(TargetConfig, MasterConfig):
 
     # Restoring
     scratch_dir: str = ""
-    restore_from: str = field(default="", repr=lambda source: repr(shown(source)))
+    restore_from: str = field(default="", repr=lambda source: repr(redact_source(source)))
     restore_at: str = ""
     restore_policy: Literal["auto", "manual"] = "manual"
     restore_older: bool = False
@@ -194,7 +194,7 @@ def _check_syntax(config: SchedulerConfig) -> None:
 
     check("mesos-role", syntax.role, [config.mesos_role])
     check("constraints", syntax.constraints, config.constraints)
-    check("container-image", image_name, [config.container_image])
+    check("container-image", validate_image_name, [config.container_image])
     check("auto-compaction-retention", syntax.auto_compaction, [config.auto_compaction_retention])
     check("certificate-domain", syntax.domain, filter(None, [config.certificate_domain]))
     check("backup-keep", syntax.retention, [config.backup_keep])
@@ -204,8 +204,8 @@ def _check_syntax(config: SchedulerConfig) -> None:
 
 
 def _check_numbers(config: SchedulerConfig) -> None:
-    if config.cluster_size is not None and not 1 <= config.cluster_size <= LARGEST:
-        raise BadUsage(f"-cluster-size={config.cluster_size}: must be 1 to {LARGEST}")
+    if config.cluster_size is not None and not 1 <= config.cluster_size <= MAX_CLUSTER_SIZE:
+        raise BadUsage(f"-cluster-size={config.cluster_size}: must be 1 to {MAX_CLUSTER_SIZE}")
     defaults = fields(Settings)
     for flag, limit, executor_share, unit in (
         ("sandbox-cpu-limit", config.sandbox_cpu_limit, defaults.executor_cpus.default, ""),

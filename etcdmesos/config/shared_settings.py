@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import asdict
 
-from etcdmesos.backups.source import shown
+from etcdmesos.backups.source import redact_source
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.secrets import masked
@@ -20,7 +20,7 @@ def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, st
         for name, value in asdict(config, recurse=False).items()
         if not name.endswith(_LOCAL)
     }
-    values["restore_from"] = shown(config.restore_from)
+    values["restore_from"] = redact_source(config.restore_from)
     values["adopt"] = tuple(map(masked, config.adopt))
     values["mesos_user"] = settings.task_user
     values["etcd_bin"] = f"(etcd {settings.artifacts.etcd_version})"

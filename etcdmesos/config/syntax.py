@@ -8,11 +8,11 @@ from __future__ import annotations
 import re
 
 from etcdmesos import units
-from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.retention import Keep
-from etcdmesos.cluster.migration.losses import ACCEPTABLE
+from etcdmesos.cluster.migration.losses import ADOPT_ACCEPT_VALUES
 from etcdmesos.cluster.state.constraints import parse as parse_constraints
-from etcdmesos.etcd.members import place_of
+from etcdmesos.etcd.members import parse_etcd_url
 from etcdmesos.mesos.roles import role_error
 
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -67,7 +67,7 @@ def retention(text: str) -> str:
 
 def backup_name(text: str) -> str:
     """The name of a backup."""
-    if not is_name(text):
+    if not is_backup_name(text):
         raise ValueError("must name backups: copy the value from etcd-mesos-ctl status")
     return text
 
@@ -75,12 +75,14 @@ def backup_name(text: str) -> str:
 def client_url(text: str) -> str:
     """The client URL of an etcd member."""
     url = text.rstrip("/")
-    place_of(url)
+    parse_etcd_url(url)
     return url
 
 
 def adoption_blocker(text: str) -> str:
     """A blocker of an adoption that the operator may accept."""
-    if text not in ACCEPTABLE:
-        raise ValueError(f"must be one or more of {', '.join(ACCEPTABLE)}, comma separated")
+    if text not in ADOPT_ACCEPT_VALUES:
+        raise ValueError(
+            f"must be one or more of {', '.join(ADOPT_ACCEPT_VALUES)}, comma separated"
+        )
     return text

@@ -108,9 +108,9 @@ def log_step(event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> 
     """Log changes of phase, failures and status updates."""
     model = step.model
     if model.phase != before.phase:
-        log.info("phase", extra={"was": before.phase, "now": model.phase, "why": model.remark})
-    elif model.remark:
-        log.info("note", extra={"what": model.remark})
+        log.info("phase", extra={"was": before.phase, "now": model.phase, "why": model.log_message})
+    elif model.log_message:
+        log.info("note", extra={"what": model.log_message})
     if isinstance(event, CommandFailed):
         kind = type(event.command).__name__
         level = logging.DEBUG if kind == "ProbeMember" else logging.WARNING

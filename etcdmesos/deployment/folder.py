@@ -12,7 +12,7 @@ from attrs import fields_dict, frozen
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
 from etcdmesos.adapters.stores.file import directory_of
-from etcdmesos.certificates.contents import CLIENT_LIFETIME, of_application
+from etcdmesos.certificates.contents import CLIENT_LIFETIME, client_contents
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.config.programs import own_folder
 from etcdmesos.config.proxy import ProxyConfig
@@ -71,7 +71,7 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
         setup = _write_secrets(new, folder, planned, chosen, parse)
         name, authority = setup.config.cluster_name, setup.certificates.authority
         assert authority is not None
-        issued = authority.issue(of_application("proxy", now, CLIENT_LIFETIME))
+        issued = authority.issue(client_contents("proxy", now, CLIENT_LIFETIME))
         new.file(folder / "proxy.crt", issued.certificate)
         new.file(folder / "proxy.key", issued.key, private=True)
 

@@ -24,7 +24,7 @@ from etcdmesos.deployment.results import Problem
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.members import bracketed
-from etcdmesos.etcd.versions import dotted
+from etcdmesos.etcd.versions import format_version
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
             f"install it next to {programs.etcd}",
         )
     return (
-        f"{programs.etcd} ({dotted(programs.etcd_version)}) runs with the members' options; "
+        f"{programs.etcd} ({format_version(programs.etcd_version)}) runs with the members' options; "
         f"{programs.restorer_name} and the executor are installed"
     )
 

@@ -13,7 +13,7 @@ from attrs import evolve, field, frozen
 from etcdmesos.adapters.admin_tokens import new_token
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.certificates.authority import new_authority
-from etcdmesos.certificates.contents import CA_LIFETIME, CLOCKS_APART
+from etcdmesos.certificates.contents import CA_LIFETIME, CLOCK_SKEW_SECONDS
 from etcdmesos.config.master import master_hosts, zookeeper_url
 from etcdmesos.config.programs import find_etcd
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -84,7 +84,7 @@ def plan(
     """Complete the `chosen` settings.  `config` has them `with_defaults`.  Raises BadUsage."""
     _reject_passwords(config)
     settings = {"cluster-name": config.cluster_name, **with_defaults(chosen)}
-    authority = new_authority(now - CLOCKS_APART, now + CA_LIFETIME)
+    authority = new_authority(now - CLOCK_SKEW_SECONDS, now + CA_LIFETIME)
     files = {
         "admin-token-file": f"{new_token()}\n".encode(),
         "ca-cert-file": authority.certificate,

@@ -28,7 +28,7 @@ from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.membership.target_size import with_size_given
+from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.queries.new_cluster import (
     awaits,
     empty_bootstrap_blocker,
@@ -40,7 +40,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.status.certificates import CA_NOTICE
+from etcdmesos.cluster.status.certificates import CA_WARNING_LIFETIMES
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
@@ -53,8 +53,8 @@ from etcdmesos.deployment import machine_checks, room
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
 from etcdmesos.mesos.master_state import MasterState
-from etcdmesos.mesos.offers import MachineWindow, ScheduleReading
-from etcdmesos.mesos.possible_offers import MasterPolicy, OffersReading, PolicyReading
+from etcdmesos.mesos.offers import MachineWindow, ScheduleParser
+from etcdmesos.mesos.possible_offers import MasterPolicy, OffersParser, PolicyParser
 from etcdmesos.units import iso
 
 log = logging.getLogger(__name__)
@@ -167,7 +167,7 @@ class _Preflight:
             log.warning("members will accept any client without TLS: set -ca-cert-file")
             return ""
         until = authority.chain_until
-        if until < self._now + CA_NOTICE * certificate_lifetime(self._config):
+        if until < self._now + CA_WARNING_LIFETIMES * certificate_lifetime(self._config):
             log.warning(Reason(Code.AUTHORITY_EXPIRES, until=iso(until)))
         return f"the CA can sign for members, and is valid until {iso(until)}"
 
@@ -204,7 +204,7 @@ class _Preflight:
         self._state: MasterState = self._reader.state(config.framework, config.mesos_role)
         try_credentials(MasterAddress.parse(leader), master.credentials, master.tls_identity)
         with suppress(Unreadable):  # the scheduler needs no permission to read the flags
-            self._policy = self._reader.read(FLAGS_PATHS, PolicyReading())
+            self._policy = self._reader.read(FLAGS_PATHS, PolicyParser())
         if not self._policy.allows(config.mesos_role):
             message = f"-mesos-role={config.mesos_role} is not among the master's --roles"
             raise Problem(message, "add it there, or choose another role")
@@ -235,14 +235,14 @@ class _Preflight:
     def _model(self, settings: Settings) -> Model:
         """Return what a scheduler knows after it has read the record and the master's state."""
         model = Controller().start(settings)
-        record = with_size_given(self._record or model.record, settings)
-        return evolve(model, record=record, mesos=evolve(model.mesos, state=self._state))
+        record = with_cluster_size_flag(self._record or model.record, settings)
+        return evolve(model, record=record, mesos=evolve(model.mesos, master_state=self._state))
 
     def _check_agents(self) -> str:
-        agents = self._reader.read(AGENTS_PATHS, OffersReading(self._config.mesos_role))
+        agents = self._reader.read(AGENTS_PATHS, OffersParser(self._config.mesos_role))
         schedule: Sequence[MachineWindow] = ()
         with suppress(Unreadable):  # the scheduler also works without it
-            schedule = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
+            schedule = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
         model = self._model(placement_settings(self._config))
         return room.check_room(model, agents, self._policy, schedule, self._now)
 

@@ -6,15 +6,15 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from etcdmesos.cluster.placement import places
-from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
+from etcdmesos.cluster.placement.offered import MAINTENANCE, maintenance_is_near
 from etcdmesos.cluster.placement.selection import Placed
-from etcdmesos.cluster.state.constraints import is_region_aware, tally
+from etcdmesos.cluster.state.constraints import describe_exclusions, is_region_aware
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.deployment.results import Problem
 from etcdmesos.mesos.master_state import GPUS, MasterState
 from etcdmesos.mesos.offers import MachineWindow, Offer
 from etcdmesos.mesos.possible_offers import MasterPolicy
-from etcdmesos.mesos.resources import total
+from etcdmesos.mesos.resources import scalar_total
 
 log = logging.getLogger(__name__)
 
@@ -29,27 +29,29 @@ def check_room(
     unix_time: float,
 ) -> str:
     """Describe the room for the members that are still missing.  Raises Problem."""
-    settings, size, state = model.settings, model.record.target_size, model.mesos.state
+    settings, size, state = model.settings, model.record.target_size, model.mesos.master_state
     assert state is not None
     placed = _placed(model, state, agents)
     missing = max(0, size - len(placed))
     unusable = {a: why for a, why in state.withheld.items() if why != GPUS or policy.filters_gpus}
     for agent in agents:
-        windows = [entry.window for entry in schedule if entry.is_of(agent.hostname, agent.address)]
-        if any(goes_down(model, window, unix_time) for window in windows):
+        windows = [
+            entry.window for entry in schedule if entry.matches_agent(agent.hostname, agent.address)
+        ]
+        if any(maintenance_is_near(model, window, unix_time) for window in windows):
             unusable[agent.agent_id] = MAINTENANCE
         if policy.is_remote(agent) and not is_region_aware(settings.constraints):
             unusable[agent.agent_id] = "their remote region"
     offers = [agent for agent in agents if agent.agent_id not in unusable]
-    room = places.room(offers, missing + 1, settings, placed)
-    unusable |= places.lacking(offers, settings)
-    unusable |= places.excluded(offers, missing + 1, settings, placed)
+    room = places.count_placements(offers, missing + 1, settings, placed)
+    unusable |= places.shortages_by_agent(offers, settings)
+    unusable |= places.excluded_by_constraints(offers, missing + 1, settings, placed)
     for member in placed if settings.single_instance_per_agent else ():
         unusable.pop(member.agent_id, None)
 
     details = f"agents: {len(agents)}"
     details += f"; members that already have one: {len(placed)}" if placed else ""
-    details += f"; {tally(unusable)}" if unusable else ""
+    details += f"; {describe_exclusions(unusable)}" if unusable else ""
     if room < missing:
         raise Problem(f"room for only {len(placed) + room} of {size} members ({details})", REMEDY)
     _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
@@ -73,7 +75,7 @@ def _check_quota(
 ) -> None:
     settings = model.settings
     disk = settings.disk + (settings.volumes.size if settings.volumes else 0.0)
-    fitting = [offer for offer in offers if places.suitable(offer, settings)]
+    fitting = [offer for offer in offers if places.member_fits_offer(offer, settings)]
     for name, each in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
         if name not in left or not count:
             continue
@@ -81,7 +83,7 @@ def _check_quota(
         if round(left[name] - count * each, 3) < 0:
             raise Problem(f"{quota}, but the members need {count * each:g}", "raise the quota")
         # A bootstrap holds all its offers at once, and each has all that is free on its agent.
-        free = sorted((total(offer.resources, name) for offer in fitting), reverse=True)
+        free = sorted((scalar_total(offer.resources, name) for offer in fitting), reverse=True)
         if bootstrap and left[name] < (enough := sum(free[: count - 1]) + each):
             log.warning(
                 "%s, which Mesos may offer on too few agents: raise it by %g, or start with "

@@ -33,7 +33,7 @@ IS_LEAF = 2
 IS_META = 4
 IS_BUCKET = 1
 """The flag of a leaf's element whose value is a bucket."""
-DEEPEST = 64
+MAX_TREE_DEPTH = 64
 """No valid tree has this many levels."""
 META_PAGES = 2
 META_BYTES = PAGE.size + META.size
@@ -46,7 +46,7 @@ class NotReadable(EtcdMesosError):
     """The file is not an etcd snapshot, or it is damaged."""
 
 
-def damaged(what: str) -> NotReadable:
+def damaged_file_error(what: str) -> NotReadable:
     """Return the error for a damaged file.  `what` describes the damage."""
     return NotReadable(f"the file is damaged: {what}")
 
@@ -70,7 +70,7 @@ def read_meta(page: bytes) -> Meta:
     if version != VERSION:
         raise NotReadable(f"the file has an unknown format, version {version}")
     if checksum != _checksum(fields) or page_size not in _PAGE_SIZES:
-        raise damaged("a meta page is invalid")
+        raise damaged_file_error("a meta page is invalid")
     return Meta(transaction, page_size, root, pages)
 
 
@@ -101,7 +101,7 @@ def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
     for _, name_distance, name_size, value_size in LEAF.iter_unpack(_element_table(leaf)):
         value_offset = element_offset + name_distance + name_size
         if value_offset + value_size > len(leaf) or not name_size:
-            raise damaged("an entry does not fit its page")
+            raise damaged_file_error("an entry does not fit its page")
         yield (
             leaf[element_offset + name_distance : value_offset],
             leaf[value_offset : value_offset + value_size],
@@ -110,11 +110,11 @@ def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
         element_offset += LEAF.size
 
 
-def span(leaf: bytes) -> tuple[bytes, bytes]:
+def first_and_last_name(leaf: bytes) -> tuple[bytes, bytes]:
     """Return the first and the last name in a leaf that is not empty.  Raises NotReadable."""
     last_element_offset = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
     if last_element_offset + LEAF.size > len(leaf):
-        raise damaged("a page has too many entries")
+        raise damaged_file_error("a page has too many entries")
     # An element stores the distance from itself to its name.
     _, first_distance, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
     _, last_distance, last_size, value_size = LEAF.unpack_from(leaf, last_element_offset)
@@ -123,7 +123,7 @@ def span(leaf: bytes) -> tuple[bytes, bytes]:
     overruns_page = last_offset + last_size + value_size > len(leaf)
     has_empty_name = not (first_size and last_size)
     if overruns_page or first_offset > last_offset or has_empty_name:
-        raise damaged("an entry does not fit its page")
+        raise damaged_file_error("an entry does not fit its page")
     return leaf[first_offset : first_offset + first_size], leaf[
         last_offset : last_offset + last_size
     ]
@@ -136,7 +136,7 @@ def _element_table(page: bytes) -> bytes:
     """
     end = PAGE.size + PAGE.unpack_from(page)[2] * LEAF.size
     if end > len(page):
-        raise damaged("a page has too many entries")
+        raise damaged_file_error("a page has too many entries")
     return page[PAGE.size : end]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from etcdmesos.etcd.bbolt import damaged
+from etcdmesos.etcd.bbolt import damaged_file_error
 
 KEYS = b"key"
 """This bucket has an entry for each change of a key.  The entry's name is the revision, and its
@@ -41,7 +41,7 @@ def first_name(revision: int) -> bytes:
 def revision_in(name: bytes) -> int:
     """Return the revision in the name of an entry of the KEYS bucket.  Raises NotReadable."""
     if name[8:9] != SEPARATOR or len(name) < NAME.size or name[0] > 0x7F:
-        raise damaged("a revision is invalid")
+        raise damaged_file_error("a revision is invalid")
     return int.from_bytes(name[:8], "big")
 
 

@@ -12,18 +12,18 @@ from typing import Self
 from attrs import evolve, frozen
 
 MEBIBYTE = 1024 * 1024
-PROGRAMS = 96 * MEBIBYTE
+PROGRAMS_BYTES = 96 * MEBIBYTE
 """The space that etcd, etcdutl, and the executor with its Python take in the sandbox."""
 LOG_FILE_BYTES = 64_000_000
-NEW_LOG = 2 * LOG_FILE_BYTES
+NEW_LOG_BYTES = 2 * LOG_FILE_BYTES
 """etcd allocates the current file of its log and the next one in advance."""
-LOG_FILES = 5
+DEFAULT_KEPT_LOG_FILES = 5
 """How many files etcd keeps by default, even if a raft snapshot has replaced them."""
-RECENT_SHARE = 1 / 8
+RECENT_LOG_SHARE = 1 / 8
 """The share of the disk for the log entries since the last raft snapshot."""
 _MAX_KEPT_LOG_SHARE = 3 / 8
 """etcd keeps fewer than LOG_FILES if they would take more of the disk than this."""
-MARGIN = 16 * MEBIBYTE
+MARGIN_BYTES = 16 * MEBIBYTE
 """The executor leaves this much space free when it writes a copy."""
 _SPARE_BYTES = 48 * MEBIBYTE
 """This space is for log messages, and for files that exceed their nominal size."""
@@ -33,9 +33,9 @@ current step writes: a copy that applies the log's tail, an extended snapshot, a
 seed.  Older snapshots are deleted."""
 
 
-def to_run(database: int) -> int:
+def disk_needed_to_run(database: int) -> int:
     """Return the disk space that etcd needs to start on a database of `database` bytes."""
-    return database + NEW_LOG
+    return database + NEW_LOG_BYTES
 
 
 @frozen(kw_only=True)
@@ -70,7 +70,7 @@ class DiskBudget:
     def log_files(self) -> int:
         """Return how many log files etcd keeps, besides the one that it allocates in advance."""
         return self.max_wals or max(
-            1, min(LOG_FILES, int(self._kept_log_bytes) // LOG_FILE_BYTES - 1)
+            1, min(DEFAULT_KEPT_LOG_FILES, int(self._kept_log_bytes) // LOG_FILE_BYTES - 1)
         )
 
     @property
@@ -78,7 +78,7 @@ class DiskBudget:
         """Return the space for the log files that etcd keeps, and the one allocated in advance."""
         if self.max_wals:
             return (self.max_wals + 1) * LOG_FILE_BYTES
-        return min((LOG_FILES + 1) * LOG_FILE_BYTES, self.size * _MAX_KEPT_LOG_SHARE)
+        return min((DEFAULT_KEPT_LOG_FILES + 1) * LOG_FILE_BYTES, self.size * _MAX_KEPT_LOG_SHARE)
 
     @property
     def largest_database(self) -> int:
@@ -86,11 +86,17 @@ class DiskBudget:
 
         The result is negative if the disk is too small for any database.
         """
-        log_bytes = max(self._kept_log_bytes, self.size * RECENT_SHARE + NEW_LOG)
-        overhead = (0 if self.is_volume else PROGRAMS) + log_bytes + NEW_LOG + MARGIN + _SPARE_BYTES
+        log_bytes = max(self._kept_log_bytes, self.size * RECENT_LOG_SHARE + NEW_LOG_BYTES)
+        overhead = (
+            (0 if self.is_volume else PROGRAMS_BYTES)
+            + log_bytes
+            + NEW_LOG_BYTES
+            + MARGIN_BYTES
+            + _SPARE_BYTES
+        )
         return int(self.size - overhead) // _DATABASE_COPIES // MEBIBYTE * MEBIBYTE
 
-    def enlarged_for(self, database: int) -> str:
+    def flag_to_fit(self, database: int) -> str:
         """Return `FLAG=SIZE` for a disk on which a database of `database` bytes can be reseeded."""
         disk = self
         while (missing := database - disk.largest_database) > 0:

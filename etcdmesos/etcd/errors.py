@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any
 
-from etcdmesos.untrusted_text import cut, printable
+from etcdmesos.untrusted_text import printable, truncate_text
 
 # The prefix is "auth:" for a snapshot, and "etcdserver:" for all other requests.  It is required,
 # because the rest also occurs in other errors: a firewall causes "permission denied", too.
@@ -27,43 +27,43 @@ _ACCESS_DENIED = re.compile(
 
 _LOGIN_REQUIRED = re.compile(r"user name is empty|invalid auth token|revision of auth store is old")
 
-NO_USER = "etcdserver: user name is empty"
+NO_USER_ERROR = "etcdserver: user name is empty"
 """etcd's answer to a client that has not logged in."""
 
-HAS_A_COMMON_NAME = "with authentication, etcd's JSON gateway rejects a certificate's common name"
+COMMON_NAME_ERROR = "with authentication, etcd's JSON gateway rejects a certificate's common name"
 
 # These are the messages of our HTTP client and of gRPC.
 _CERTIFICATE_REJECTED = re.compile(
     r"certificate is not trusted|TLS: .*(?:certificate|unknown ca)|CERTIFICATE_VERIFY_FAILED"
-    f"|{HAS_A_COMMON_NAME}"
+    f"|{COMMON_NAME_ERROR}"
 )
 
 
-def refuses(message: str) -> bool:
+def is_auth_or_tls_error(message: str) -> bool:
     """Return whether the error `message` means that our user or a certificate was rejected."""
-    return lacks_access(message) or distrusts(message)
+    return is_access_denied(message) or is_certificate_error(message)
 
 
-def distrusts(message: str) -> bool:
+def is_certificate_error(message: str) -> bool:
     """Return whether the error `message` means that one side rejected the other's certificate."""
     return _CERTIFICATE_REJECTED.search(message) is not None
 
 
-def lacks_access(message: str) -> bool:
+def is_access_denied(message: str) -> bool:
     """Return whether the error `message` means that etcd's authentication denied the request."""
     return _ACCESS_DENIED.search(message) is not None
 
 
-def wants_login(message: str, token: str) -> bool:
+def login_may_help(message: str, token: str) -> bool:
     """Return whether logging in may fix the error `message`, which a request with `token` got.
 
     If the request had no token, a login may fix any denial.  With TLS, etcd identifies such a
     client by its certificate, as a user without permissions.
     """
-    return lacks_access(message) and (not token or _LOGIN_REQUIRED.search(message) is not None)
+    return is_access_denied(message) and (not token or _LOGIN_REQUIRED.search(message) is not None)
 
 
-def users_are_off(message: str) -> bool:
+def is_auth_disabled_error(message: str) -> bool:
     """Return whether the error `message` means that a login failed as authentication is off."""
     return "authentication is not enabled" in message
 
@@ -73,12 +73,12 @@ def is_compacted(message: str) -> bool:
     return "required revision has been compacted" in message
 
 
-LONGEST = 300
-"""The maximum number of characters in the result of `last_words`."""
+MAX_ERROR_CHARACTERS = 300
+"""The maximum number of characters in the result of `last_error_in_log`."""
 _ERROR_LEVELS = ("error", "dpanic", "panic", "fatal")
 
 
-def last_words(log: str) -> str:
+def last_error_in_log(log: str) -> str:
     """Return the last error in etcd's `log` as one printable line, or "" if there is none.
 
     Only an entry's message and error are shown, because its other fields may contain anything.
@@ -125,4 +125,4 @@ def _entry_message(entry: Mapping[str, Any]) -> str:
 
 
 def _one_line(text: str) -> str:
-    return cut(printable(" ".join(text.split())), LONGEST)
+    return truncate_text(printable(" ".join(text.split())), MAX_ERROR_CHARACTERS)

@@ -8,17 +8,17 @@ from itertools import islice
 
 from attrs import field, frozen
 
-from etcdmesos.etcd.versions import option
-from etcdmesos.untrusted_text import cut, cut_name
+from etcdmesos.etcd.versions import option_arguments
+from etcdmesos.untrusted_text import truncate_name, truncate_text
 
 MAX_STATUS_ERRORS = 20
 
 
 def _limit_errors(errors: Iterable[str]) -> tuple[str, ...]:
-    return tuple(cut(error) for error in islice(errors, MAX_STATUS_ERRORS))
+    return tuple(truncate_text(error) for error in islice(errors, MAX_STATUS_ERRORS))
 
 
-UNKNOWN = "0" * 16
+UNKNOWN_MEMBER_ID = "0" * 16
 """The placeholder for an unknown member ID."""
 
 
@@ -43,7 +43,7 @@ class MemberHealth:
 
     cluster_id: str
     member_id: str
-    version: str = field(converter=cut_name)
+    version: str = field(converter=truncate_name)
     leader: str
     term: int
     commit_index: int
@@ -89,7 +89,7 @@ class ListedMember:
     """
 
     id: str
-    name: str = field(converter=cut_name)
+    name: str = field(converter=truncate_name)
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
     learner: bool
@@ -110,11 +110,11 @@ class MemberList:
     """The oldest etcd version that a member may run; "" if it was not requested or is not decided
     yet."""
 
-    def at(self, peer_url: str) -> ListedMember | None:
+    def by_peer_url(self, peer_url: str) -> ListedMember | None:
         """Return the member with this peer URL, or None."""
         return next((entry for entry in self.members if peer_url in entry.peer_urls), None)
 
-    def entry(self, member_id: str) -> ListedMember | None:
+    def by_id(self, member_id: str) -> ListedMember | None:
         """Return the member with this ID, or None."""
         return next((entry for entry in self.members if entry.id == member_id), None)
 
@@ -129,7 +129,7 @@ class MemberList:
 
 ETCD_DEFAULT_QUOTA = 2 * 1024**3
 """etcd's default quota, in bytes (etcd.io, System limits)."""
-MOST_TXN_OPS_MEASURED = 8000
+MAX_MEASURED_TXN_OPS = 8000
 """A larger --max-txn-ops is measured as this: the trial request must fit into one HTTP/2 frame."""
 
 
@@ -147,7 +147,7 @@ class FoundMember:
 
     id: str
     """The member ID, as 16 hex digits."""
-    name: str = field(converter=cut_name)
+    name: str = field(converter=truncate_name)
     """The name is "" if the member has never started."""
     peer_urls: tuple[str, ...]
     client_url: str = ""
@@ -155,18 +155,18 @@ class FoundMember:
     learner: bool = False
     health: MemberHealth | None = None
     """The member's status, or None if it did not respond."""
-    failure: str = field(default="", converter=cut)
+    failure: str = field(default="", converter=truncate_text)
     """Why it did not respond."""
-    peer_failure: str = field(default="", converter=cut)
+    peer_failure: str = field(default="", converter=truncate_text)
     """Why none of its peer URLs responded; "" if one did."""
-    peer_refusal: str = field(default="", converter=cut)
+    peer_refusal: str = field(default="", converter=truncate_text)
     """Why a TLS handshake at its peer URL failed, with a certificate like that of a new member."""
     options: Mapping[str, str] = {}
     """The options that it was started with, by name, as far as they are reported or measured."""
     quota: int = 0
     """The member's effective quota in bytes; negative if it has none, 0 if that is unknown."""
     v2: V2Api = V2Api.OFF
-    unmeasured: str = field(default="", converter=cut)
+    unmeasured: str = field(default="", converter=truncate_text)
     """Why `quota` and `v2` could not be read; "" if they could."""
 
 
@@ -204,7 +204,7 @@ class FoundCluster:
         return min((quota for quota in quotas if quota > 0), default=min(quotas, default=0))
 
     @property
-    def tells_options(self) -> bool:
+    def reports_options(self) -> bool:
         """Return whether the members appear to get their options from the command line.
 
         etcd reports only its command line.  Every member has peer URLs, so if the command line has
@@ -225,7 +225,7 @@ class FoundCluster:
         return f"{retention}h" if retention.isdigit() else retention
 
 
-def place_of(url: str) -> tuple[str, str, int]:
+def parse_etcd_url(url: str) -> tuple[str, str, int]:
     """Split an etcd URL into scheme, host and port.  Raises ValueError if one is missing."""
     scheme, separator, rest = url.partition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
@@ -241,37 +241,37 @@ def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
-def addresses(urls: Iterable[str]) -> tuple[str, ...]:
+def network_urls(urls: Iterable[str]) -> tuple[str, ...]:
     """Return the `urls` that have a host and a port.  etcd also allows URLs of Unix sockets."""
     return tuple(url for url in urls if _has_host_and_port(url))
 
 
 def _has_host_and_port(url: str) -> bool:
     try:
-        return bool(place_of(url))
+        return bool(parse_etcd_url(url))
     except ValueError:
         return False
 
 
-def is_local(url: str) -> bool:
+def is_loopback_url(url: str) -> bool:
     """Return whether `url` has a loopback host, which other machines cannot reach."""
     host = url.partition("://")[2].partition("/")[0].rpartition(":")[0].strip("[]")
     return host in ("localhost", "::1") or host.startswith("127.")
 
 
-def from_elsewhere(url: str, peer_url: str) -> str:
+def remote_client_url(url: str, peer_url: str) -> str:
     """Return a member's client `url` in a form that other machines can use.
 
     etcd's default, http://localhost:2379, works only on the member's own machine.  Such a host is
     replaced by the host of `peer_url`, unless that is a loopback host, too.
     """
-    if not is_local(url) or is_local(peer_url):
+    if not is_loopback_url(url) or is_loopback_url(peer_url):
         return url
-    scheme, _, port = place_of(url)
-    return f"{scheme}://{bracketed(place_of(peer_url)[1])}:{port}"
+    scheme, _, port = parse_etcd_url(url)
+    return f"{scheme}://{bracketed(parse_etcd_url(peer_url)[1])}:{port}"
 
 
-def secure_options(
+def etcd_tls_options(
     *, certificate: str, key: str, authorities: str, members_name: str, version: str
 ) -> tuple[str, ...]:
     """Return etcd's TLS options, both for our members and for external members.
@@ -294,5 +294,5 @@ def secure_options(
         f"--peer-trusted-ca-file={authorities}",
         "--peer-client-cert-auth=true",
         *([f"--peer-cert-allowed-hostname={members_name}"] if members_name else []),
-        *option("peer-skip-client-san-verification", "true", version),
+        *option_arguments("peer-skip-client-san-verification", "true", version),
     )

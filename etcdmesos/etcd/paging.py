@@ -21,7 +21,7 @@ _NO_RANGE_END = b"\0"
 """As the end of a range, this selects all keys from the range's start."""
 
 
-def after(prefix: bytes) -> bytes:
+def prefix_range_end(prefix: bytes) -> bytes:
     """Return the exclusive end of the range of all keys that begin with `prefix`."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes([head[-1] + 1]) if head else _NO_RANGE_END
@@ -43,9 +43,9 @@ class Page:
 
     @property
     def end(self) -> bytes:
-        return after(self.start[: self.depth])
+        return prefix_range_end(self.start[: self.depth])
 
-    def following(self, entries: Sequence[tuple[bytes, int]], count: int) -> Page | None:
+    def next_page(self, entries: Sequence[tuple[bytes, int]], count: int) -> Page | None:
         """Return the request for the next page, or None if this was the last page.
 
         `entries` has each key of this page with the size of its value.  `count` is the number of
@@ -60,7 +60,7 @@ class Page:
             start = entries[-1][0] + b"\0"
             depth = min(self.depth + (count > RANGE_KEYS), len(start))
             return evolve(self, start=start, depth=depth, limit=limit)
-        if self.end == after(self.prefix):
+        if self.end == prefix_range_end(self.prefix):
             return None
         # This range is finished.  Continue at its end, with a wider range.
         depth = min(self.depth, len(self.end)) - 1

@@ -8,12 +8,12 @@ from functools import lru_cache
 
 Version = tuple[int, int, int]
 
-OLDEST: Version = (3, 4, 0)
+OLDEST_SUPPORTED: Version = (3, 4, 0)
 """The oldest version that members may run."""
 
 OPTIONS: Mapping[str, Mapping[Version, str]] = {
     "peer-skip-client-san-verification": {
-        OLDEST: "experimental-peer-skip-client-san-verification",
+        OLDEST_SUPPORTED: "experimental-peer-skip-client-san-verification",
         (3, 6, 0): "peer-skip-client-san-verification",
     },
     "snapshot-catchup-entries": {
@@ -26,24 +26,24 @@ on.  Every supported version has all other options that members get."""
 
 
 @lru_cache(maxsize=64)
-def numbers(text: str) -> Version | None:
+def parse_version(text: str) -> Version | None:
     """Parse `text` as (major, minor, patch), or return None if it is not a version."""
     match = re.match(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", text)
     return None if match is None else (int(match[1]), int(match[2]), int(match[3]))
 
 
-def dotted(version: tuple[int, ...]) -> str:
+def format_version(version: tuple[int, ...]) -> str:
     """Return the version as text, such as "3.5.30"."""
     return ".".join(map(str, version))
 
 
-def option(name: str, value: object, version: str) -> tuple[str, ...]:
+def option_arguments(name: str, value: object, version: str) -> tuple[str, ...]:
     """Return the argument that sets the option `name`, spelled as this etcd `version` expects.
 
     `name` is a key of OPTIONS.  The result is empty if the version lacks the option.  An unknown
     version is treated as the newest.
     """
-    parsed = numbers(version)
+    parsed = parse_version(version)
     introduced_in = [since for since in OPTIONS[name] if parsed is None or since <= parsed]
     return (f"--{OPTIONS[name][max(introduced_in)]}={value}",) if introduced_in else ()
 

@@ -14,7 +14,7 @@ import math
 from attrs import evolve
 
 from etcdmesos.executor.commands import SendUpdate, Subscribe
-from etcdmesos.executor.model import Context, Ending, Model, Process, Update
+from etcdmesos.executor.model import Context, Model, Process, StatusContent, Update
 from etcdmesos.executor.settings import (
     BACKOFF_FIRST,
     FINAL_UPDATE_TIMEOUT,
@@ -24,10 +24,10 @@ from etcdmesos.executor.settings import (
     Settings,
 )
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, LOADING
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 
-def given_up(model: Model, now: float) -> bool:
+def subscription_timed_out(model: Model, now: float) -> bool:
     """Return whether the executor has been unsubscribed for too long to keep waiting."""
     return not model.link.subscribed and now >= _subscribe_deadline(model)
 
@@ -60,7 +60,7 @@ def pause_before_subscribing(settings: Settings, failures: int) -> float:
     """
     digest = hashlib.sha256(f"{settings.identity}/{failures}".encode()).digest()
     jitter = int.from_bytes(digest[:4], "big") / 2**32
-    return jitter * doubling(BACKOFF_FIRST, settings.backoff_max / 2, failures)
+    return jitter * exponential_backoff(BACKOFF_FIRST, settings.backoff_max / 2, failures)
 
 
 def keep_subscribed(context: Context) -> Context:
@@ -88,7 +88,7 @@ STARTING = "TASK_STARTING"
 RUNNING = "TASK_RUNNING"
 
 
-def plan_report(context: Context) -> Context:
+def plan_status_update(context: Context) -> Context:
     """Queue a TASK_STARTING or TASK_RUNNING update whenever the member's status has changed.
 
     A crash after TASK_RUNNING is reported as running and unhealthy, because Mesos cannot go back
@@ -97,8 +97,8 @@ def plan_report(context: Context) -> Context:
     model = context.model
     state = RUNNING if model.served else STARTING
     healthy = _health_to_report(context)
-    if healthy and model.etcd.unwell_since is not None:
-        context = context.wake_by(model.etcd.unwell_since + UNHEALTHY_AFTER)
+    if healthy and model.etcd.not_serving_since is not None:
+        context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER)
     status = (
         state,
         healthy,
@@ -107,11 +107,11 @@ def plan_report(context: Context) -> Context:
         _is_loading(model),
         _down_cause(model),
     )
-    if status == model.said:
+    if status == model.last_reported_status:
         return context
     message = _unhealthy_reason(model) if healthy is False else ""
-    context = queue_update(context, Ending(state=state, message=message), healthy=healthy)
-    return context.update(said=status)
+    context = queue_update(context, StatusContent(state=state, message=message), healthy=healthy)
+    return context.update(last_reported_status=status)
 
 
 def _health_to_report(context: Context) -> bool | None:
@@ -128,10 +128,10 @@ def _health_to_report(context: Context) -> bool | None:
         return True
     # Use the same sum as the timer does.  Because of rounding, `now - since` could stay just below
     # the limit when the timer fires, and the timer would then be set for the same time forever.
-    if etcd.unwell_since is None or context.now >= etcd.unwell_since + UNHEALTHY_AFTER:
+    if etcd.not_serving_since is None or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER:
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
-    already_reported_unhealthy = model.said[:2] == (RUNNING, False)
+    already_reported_unhealthy = model.last_reported_status[:2] == (RUNNING, False)
     return not already_reported_unhealthy
 
 
@@ -143,7 +143,7 @@ def _unhealthy_reason(model: Model) -> str:
     if model.outage is not None:
         return model.outage.reason
     if etcd.process is not Process.ALIVE:
-        return model.remark or "etcd is restarting"
+        return model.log_message or "etcd is restarting"
     if etcd.health is None:
         return "etcd has not answered yet"
     if etcd.health.learner:
@@ -151,18 +151,20 @@ def _unhealthy_reason(model: Model) -> str:
     return "etcd does not answer" if etcd.health.leader else "etcd has no leader"
 
 
-def plan_last_word(context: Context) -> Context:
+def plan_final_update(context: Context) -> Context:
     """Queue the final status update once, and wait a limited time for its acknowledgement."""
     model = context.model
-    assert model.ending is not None
-    deadline = model.leave_at
+    assert model.final_status is not None
+    deadline = model.exit_deadline
     if deadline is None:
         deadline = context.now + FINAL_UPDATE_TIMEOUT
-        context = queue_update(context, model.ending, last=True).update(leave_at=deadline)
+        context = queue_update(context, model.final_status, last=True).update(
+            exit_deadline=deadline
+        )
     return context.wake_by(deadline)
 
 
-def plan_sending(context: Context) -> Context:
+def send_due_update(context: Context) -> Context:
     """Send the oldest status update that is due, or resend one that was not acknowledged."""
     model = context.model
     if not model.link.subscribed or model.under_way(SendUpdate):
@@ -181,7 +183,7 @@ def plan_sending(context: Context) -> Context:
 
 def queue_update(
     context: Context,
-    status: Ending,
+    status: StatusContent,
     task_id: str | None = None,
     *,
     healthy: bool | None = None,
@@ -222,7 +224,7 @@ def _update_uuid(model: Model, task_id: str, number: int) -> str:
 
 def _is_loading(model: Model) -> bool:
     """Return whether an etcd that has served before is restarting and has not responded yet."""
-    stays_down = model.record.held or model.ending or model.outage
+    stays_down = model.record.held or model.final_status or model.outage
     return model.served and model.etcd.health is None and not stays_down
 
 

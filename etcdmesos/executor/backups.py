@@ -47,22 +47,24 @@ def handle_backup_command(context: Context, command: Backup | CancelBackup) -> C
         task_id=task.id, epoch=command.epoch, name=command.name, sending=Sending.UNDER_WAY
     )
     backup = evolve(backup, command=command, report=report, report_due=True)
-    return context.update(backup=backup, remark=f"received a request for backup {command.name}")
+    return context.update(
+        backup=backup, log_message=f"received a request for backup {command.name}"
+    )
 
 
-def take_backup_progress(context: Context) -> Context:
+def handle_backup_progress(context: Context) -> Context:
     """Record how many bytes of the backup have been uploaded."""
     event = event_of(context, BackupMoved)
     return _update_backup_report(context, event.name, sent=event.sent, size=event.size)
 
 
-def take_backup_sent(context: Context) -> Context:
+def handle_backup_sent(context: Context) -> Context:
     """Record that the whole backup was uploaded.  The scheduler still has to verify it."""
     event = event_of(context, BackupSent)
     backup = context.model.backup
     if backup.command is not None and backup.command.name == event.name:
         backup = evolve(backup, command=None)
-    context = context.update(backup=backup, remark=f"uploaded backup {event.name}")
+    context = context.update(backup=backup, log_message=f"uploaded backup {event.name}")
     return _update_backup_report(
         context,
         event.name,
@@ -101,7 +103,7 @@ def _fail_backup(context: Context, reason: str) -> Context:
         return context
     failed_report = evolve(report, sending=Sending.FAILED, reason=reason)
     backup = evolve(backup, report=failed_report, command=None)
-    return context.update(backup=backup, remark=f"backup {report.name} failed: {reason}")
+    return context.update(backup=backup, log_message=f"backup {report.name} failed: {reason}")
 
 
 def plan_backup(context: Context) -> Context:

@@ -7,7 +7,7 @@ request until it gets an answer.
 
 from __future__ import annotations
 
-from etcdmesos.etcd.errors import distrusts
+from etcdmesos.etcd.errors import is_certificate_error
 from etcdmesos.executor.commands import (
     InstallCertificate,
     MakeKey,
@@ -46,7 +46,7 @@ def lacks_certificate(model: Model) -> bool:
     return uses_tls(model) and not model.certificate.installed
 
 
-def take_key(context: Context) -> Context:
+def handle_key_made(context: Context) -> Context:
     """Record the newly generated key, so that a certificate can be requested for it."""
     event = event_of(context, KeyMade)
     return context.with_certificate(public_key=event.public_key, key_file=event.key_file)
@@ -117,7 +117,7 @@ def handle_install_result(context: Context, error: str) -> Context:
     """Schedule the renewal of an installed certificate, or another request if there is an error."""
     state = context.model.certificate
     received = state.to_install
-    rejected_epoch = received.epoch if received is not None and distrusts(error) else 0
+    rejected_epoch = received.epoch if received is not None and is_certificate_error(error) else 0
     context = context.with_certificate(
         to_install=None, rejected_epoch=rejected_epoch, report_due=True
     )
@@ -125,7 +125,7 @@ def handle_install_result(context: Context, error: str) -> Context:
         # The previous certificate stays valid for a long time, unless the CA has expired.
         pause = MAX_RETRY_SECONDS if state.installed else state.retry_seconds
         return context.with_certificate(request_at=context.now + pause).update(
-            remark=f"a certificate cannot be used: {error}"
+            log_message=f"a certificate cannot be used: {error}"
         )
     retry_seconds = min(
         max(MIN_RETRY_SECONDS, RENEWAL_RETRY_SHARE * received.renew_after), MAX_RETRY_SECONDS
@@ -133,4 +133,4 @@ def handle_install_result(context: Context, error: str) -> Context:
     verb = "renewed" if state.installed else "installed"
     return context.with_certificate(
         installed=True, request_at=context.now + received.renew_after, retry_seconds=retry_seconds
-    ).update(remark=f"{verb} the member's certificate")
+    ).update(log_message=f"{verb} the member's certificate")

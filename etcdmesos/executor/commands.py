@@ -334,7 +334,7 @@ class CancelWork(Command):
     """Make the RunCopy, FetchSnapshot, WriteExtended or RestoreSeed in progress stop and fail."""
 
 
-WORK = (ReadLog, RunCopy, FetchSnapshot, WriteExtended, RestoreSeed, PutBack)
+DATA_OPERATIONS = (ReadLog, RunCopy, FetchSnapshot, WriteExtended, RestoreSeed, PutBack)
 """The commands that work on a stopped member's data.  Only one runs at a time."""
 
 

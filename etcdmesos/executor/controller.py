@@ -25,9 +25,9 @@ from etcdmesos.executor import (
     snapshots,
     termination,
 )
-from etcdmesos.executor.agent import given_up
+from etcdmesos.executor.agent import subscription_timed_out
 from etcdmesos.executor.commands import (
-    WORK,
+    DATA_OPERATIONS,
     FetchSnapshot,
     Prepare,
     RestoreSeed,
@@ -42,24 +42,24 @@ from etcdmesos.executor.holding import etcd_must_not_run
 from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Process
 from etcdmesos.executor.settings import RESTARTS_MAX, Settings
 from etcdmesos.executor.termination import launch_blocker
-from etcdmesos.protocol.member_spec import of_a_drain
+from etcdmesos.protocol.member_spec import is_drain_kill
 from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
-from etcdmesos.statemachine.asking import under_way
-from etcdmesos.statemachine.context import SOON, changed
-from etcdmesos.statemachine.controller import defined_in
+from etcdmesos.statemachine.asking import commands_to_save
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY, with_fields
+from etcdmesos.statemachine.controller import functions_defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Event, Step
 
 # The conditions of `statecharts/executor.yaml`
 
 
-def task_understood(context: Context) -> bool:
+def task_is_valid(context: Context) -> bool:
     """Return whether the launched task describes a member, and its epoch is not outdated."""
     return not launch_blocker(context)
 
 
-def our_task(context: Context) -> bool:
+def kill_is_for_own_task(context: Context) -> bool:
     """Return whether the KILL is for this executor's task."""
     task = context.model.task
     event = context.event
@@ -74,7 +74,7 @@ def agent_drained(context: Context) -> bool:
     if not isinstance(event, KillAsked) or spec is None:
         return False
     may_serve = context.model.settings.serve_when_drained
-    return may_serve and of_a_drain(event.grace_seconds, spec.grace_seconds)
+    return may_serve and is_drain_kill(event.grace_seconds, spec.grace_seconds)
 
 
 def preparation_failed(context: Context) -> bool:
@@ -83,7 +83,7 @@ def preparation_failed(context: Context) -> bool:
     return isinstance(event, CommandFailed) and isinstance(event.command, Prepare)
 
 
-def said_removed(context: Context) -> bool:
+def logged_own_removal(context: Context) -> bool:
     """Return whether etcd logged before its exit that the member was removed from the cluster."""
     return isinstance(context.event, EtcdExited) and REMOVED in context.event.log_tail
 
@@ -121,7 +121,9 @@ def restart_due(context: Context) -> bool:
 
 def etcd_gone(context: Context) -> bool:
     """Return whether no etcd process exists, and no operation is working on the data."""
-    return context.model.etcd.process is Process.NONE and not context.model.under_way(*WORK)
+    return context.model.etcd.process is Process.NONE and not context.model.under_way(
+        *DATA_OPERATIONS
+    )
 
 
 def must_not_run(context: Context) -> bool:
@@ -137,16 +139,16 @@ def may_run(context: Context) -> bool:
     """
     model = context.model
     etcd = model.etcd
-    if etcd_must_not_run(model) or model.under_way(*WORK):
+    if etcd_must_not_run(model) or model.under_way(*DATA_OPERATIONS):
         return False
-    pending = under_way(model.commands_asked)
+    pending = commands_to_save(model.commands_asked)
     signalling = any(
         isinstance(command, SignalEtcd) and command.run == etcd.run for command in pending
     )
     return etcd.process is Process.NONE or not (etcd.stopping or signalling)
 
 
-def held_fast(context: Context) -> bool:
+def hold_complete(context: Context) -> bool:
     """Return whether the hold is complete: etcd is reaped, no undo is due, and the log was read."""
     model = context.model
     reseed = model.reseed
@@ -154,23 +156,23 @@ def held_fast(context: Context) -> bool:
     return ready and model.record.held is not None
 
 
-def copy_ordered(context: Context) -> bool:
+def snapshot_work_requested(context: Context) -> bool:
     """Return whether the scheduler wants a copy run, a backup downloaded, or a snapshot
     extended."""
     return context.model.reseed.measuring or context.model.reseed.extend is not None
 
 
-def copy_over(context: Context) -> bool:
+def snapshot_work_finished(context: Context) -> bool:
     """Return whether the work on a held member's snapshot has finished, successfully or not."""
-    return not (copy_ordered(context) or context.model.under_way(*WORK))
+    return not (snapshot_work_requested(context) or context.model.under_way(*DATA_OPERATIONS))
 
 
-def seed_ordered(context: Context) -> bool:
+def seed_requested(context: Context) -> bool:
     """Return whether the scheduler wants the member's data replaced with the chosen snapshot."""
     return context.model.reseed.seed is not None
 
 
-def seed_unwanted(context: Context) -> bool:
+def seed_cancelled(context: Context) -> bool:
     """Return whether a later command has cancelled the Seed command."""
     return context.model.reseed.seed is None
 
@@ -186,22 +188,22 @@ def nothing_to_report(context: Context) -> bool:
     return context.model.task is None
 
 
-def agent_given_up(context: Context) -> bool:
+def agent_lost(context: Context) -> bool:
     """Return whether the executor has stopped waiting for the agent to accept it again."""
-    return given_up(context.model, context.now)
+    return subscription_timed_out(context.model, context.now)
 
 
-def last_word_heard(context: Context) -> bool:
+def final_update_settled(context: Context) -> bool:
     """Return whether the final update was acknowledged, or the executor has stopped waiting."""
     model = context.model
-    if given_up(model, context.now):
+    if subscription_timed_out(model, context.now):
         return True
-    if model.leave_at is None:
+    if model.exit_deadline is None:
         return False
-    return context.now >= model.leave_at or not any(update.last for update in model.updates)
+    return context.now >= model.exit_deadline or not any(update.last for update in model.updates)
 
 
-ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
+ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(agent, backups, certificates, copies, crashes, holding, observe, orders, plans, snapshots),
     termination,
 )
@@ -223,9 +225,9 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     if starts and (starts[0].run != model.etcd.last_reaped_run + 1 or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started while the first is running")
     retired = model.outage is not None and model.outage.final
-    if starts and (retired or model.ending is not None):
+    if starts and (retired or model.final_status is not None):
         raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
-    running = model.etcd.process is not Process.NONE or model.under_way(*WORK)
+    running = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
     if running and any(update.last for update in model.updates):
         raise InvariantBroken("the final status would be reported before etcd was reaped")
     if model.record.epoch < before.record.epoch:
@@ -242,11 +244,11 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     model = step.model
     if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
-    if starts_etcd and (model.reseed.undo or model.under_way(*WORK)):
+    if starts_etcd and (model.reseed.undo or model.under_way(*DATA_OPERATIONS)):
         raise InvariantBroken("etcd would be started on data that another operation is using")
     if starts_etcd and model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")
-    work = [command for command in step.commands if isinstance(command, WORK)]
+    work = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
     if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
         raise InvariantBroken("an operation would start on data that is in use")
     needs_hold = [
@@ -291,11 +293,11 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
             link=Link(down_since=now),
         )
 
-    def _begin(self, model: Model, event: Event, now: float) -> Context:
+    def _create_context(self, model: Model, event: Event, now: float) -> Context:
         """Start a step with an empty log message."""
-        return super()._begin(model, event, now).update(remark="")
+        return super()._create_context(model, event, now).update(log_message="")
 
-    def _finish(self, before: Model, context: Context) -> Step[Model, ExecutorRecord]:
+    def _build_step(self, before: Model, context: Context) -> Step[Model, ExecutorRecord]:
         # After a failed save, `record_before` is still the last record that was saved.
         """Finish the step.  Remember the previous record, and keep working while saves fail."""
         if context.model.record != before.record and not isinstance(context.event, SaveFailed):
@@ -303,10 +305,10 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         model = context.model
         unsaved = model.save_at is not None or isinstance(context.event, SaveFailed)
         if not unsaved or not context.commands or model.record != before.record:
-            return super()._finish(before, context)
+            return super()._build_step(before, context)
         # A failed save is retried in a step without commands.  Otherwise a full disk would drop
         # every command, and the executor could neither subscribe nor restart etcd.
         if model.save_at is not None:
-            context = context.update(save_at=max(model.save_at, context.now + SOON))
-        step = super()._finish(before, changed(context, {"commands": ()}))
+            context = context.update(save_at=max(model.save_at, context.now + NEXT_STEP_DELAY))
+        step = super()._build_step(before, with_fields(context, {"commands": ()}))
         return evolve(step, commands=context.commands)

@@ -13,7 +13,7 @@ releases the data.
 
 from __future__ import annotations
 
-from etcdmesos.etcd.errors import last_words
+from etcdmesos.etcd.errors import last_error_in_log
 from etcdmesos.executor.events import CommandFailed, EtcdExited
 from etcdmesos.executor.model import Context, Crashes, Outage, Process
 from etcdmesos.executor.settings import (
@@ -24,7 +24,7 @@ from etcdmesos.executor.settings import (
     RESTARTS_MAX,
 )
 from etcdmesos.protocol.member_spec import Down
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
 REMOVED = "the member has been permanently removed from the cluster"
@@ -56,7 +56,7 @@ def count_crash(context: Context) -> Crashes:
     return Crashes(
         count=count,
         on_full_disk=earlier.on_full_disk + disk_full,
-        restart_at=context.now + doubling(RESTART_PAUSE_FIRST, max_pause, count),
+        restart_at=context.now + exponential_backoff(RESTART_PAUSE_FIRST, max_pause, count),
     )
 
 
@@ -72,27 +72,29 @@ def schedule_restart(context: Context) -> Context:
         outage = Outage(down=Down.CRASHING, reason=reason)
     pause = crashes.restart_at - context.now
     cause = outage.reason if outage else description
-    return no_process(context).update(
+    return mark_etcd_exited(context).update(
         crashes=crashes,
         outage=outage,
         had_data=context.model.had_data or holds_data(context),
-        remark=f"{cause}; restart {crashes.count} in {pause:.3g} s",
+        log_message=f"{cause}; restart {crashes.count} in {pause:.3g} s",
     )
 
 
-def note_removed(context: Context) -> Context:
+def retire_removed_member(context: Context) -> Context:
     """Keep etcd down permanently, because a removed member can never rejoin its cluster."""
     return _keep_down_permanently(context, Down.REMOVED, "the member was removed from its cluster")
 
 
-def note_data_gone(context: Context) -> Context:
+def retire_member_without_data(context: Context) -> Context:
     """Keep etcd down permanently, because without its log it would have forgotten its votes."""
     return _keep_down_permanently(context, Down.DATA_GONE, DATA_GONE)
 
 
 def _keep_down_permanently(context: Context, down: Down, reason: str) -> Context:
     """Record that etcd has exited, with an outage that prevents any restart."""
-    return no_process(context).update(outage=Outage(down=down, reason=reason), remark=reason)
+    return mark_etcd_exited(context).update(
+        outage=Outage(down=down, reason=reason), log_message=reason
+    )
 
 
 def _crashed_on_full_disk(context: Context) -> bool:
@@ -108,27 +110,27 @@ def _crashed_on_full_disk(context: Context) -> bool:
 def describe_crash(context: Context) -> str:
     """Describe the exit or the failed start that this event reports."""
     if isinstance(context.event, EtcdExited):
-        return f"etcd {how_it_ended(context.event.wait_status, context.event.log_tail)}"
+        return f"etcd {describe_exit(context.event.wait_status, context.event.log_tail)}"
     return f"etcd could not be started: {event_of(context, CommandFailed).reason}"
 
 
-def how_it_ended(wait_status: int, log: str = "") -> str:
+def describe_exit(wait_status: int, log: str = "") -> str:
     """Describe an exit status.  For a failure, add the last error in etcd's log."""
     if wait_status < 0:
         return f"was killed by signal {-wait_status}"
-    error = last_words(log) if wait_status else ""
+    error = last_error_in_log(log) if wait_status else ""
     return f"exited with status {wait_status}" + (f" ({error})" if error else "")
 
 
-def no_process(context: Context) -> Context:
+def mark_etcd_exited(context: Context) -> Context:
     """Record that etcd is not running, and forget the status of its last process."""
     return context.with_etcd(
         process=Process.NONE,
         last_reaped_run=context.model.etcd.run,
         pid=0,
-        signalled=0,
+        last_signal=0,
         stopping=False,
         health=None,
         serving_since=None,
-        unwell_since=None,
+        not_serving_since=None,
     )

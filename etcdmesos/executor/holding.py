@@ -16,11 +16,18 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
-from etcdmesos.executor.commands import WORK, CancelWork, PutBack, ReadLog, RemoveKept, Room
+from etcdmesos.executor.commands import (
+    DATA_OPERATIONS,
+    CancelWork,
+    PutBack,
+    ReadLog,
+    RemoveKept,
+    Room,
+)
 from etcdmesos.executor.events import KeptRemoved, LogRead
 from etcdmesos.executor.model import Context, Crashes, LogEnd, Model, Process
 from etcdmesos.executor.plans import plan_stop
-from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, ROOM_LOOK_EVERY
+from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, SPACE_CHECK_INTERVAL
 from etcdmesos.protocol.member_spec import generation_of, oldest_to_keep
 from etcdmesos.protocol.orders import BackupKept, Discard
 from etcdmesos.statemachine.context import event_of
@@ -59,18 +66,18 @@ def begin_holding(context: Context) -> Context:
     kill_at_once = reseed.snapshot is not None or reseed.undo or reseed.at_once
     grace = 0.0 if kill_at_once else model.spec.grace_seconds
     return context.with_reseed(snapshot_wanted=False).update(
-        kill_at=context.now + grace, remark=f"stopping etcd: {reason}"
+        kill_at=context.now + grace, log_message=f"stopping etcd: {reason}"
     )
 
 
-def take_log(context: Context) -> Context:
+def handle_log_read(context: Context) -> Context:
     """Record where the stopped member's log ends, and the ids that were found in it."""
     end = event_of(context, LogRead).end
     message = f"the member's log ends at commit index {end.commit_index}, term {end.term}"
     context = context.update(
         cluster_id=end.cluster_id or context.model.cluster_id,
         member_id=end.member_id or context.model.member_id,
-        remark=message,
+        log_message=message,
     )
     return context.with_reseed(log_end=end)
 
@@ -79,7 +86,7 @@ def handle_unreadable_log(context: Context, reason: str) -> Context:
     """Record that the log cannot be read.  The member is still held, at an unknown position."""
     message = f"the member's log cannot be read: {reason}"
     return context.with_reseed(log_end=LogEnd(), failed="hold", reason=message).update(
-        remark=message
+        log_message=message
     )
 
 
@@ -100,7 +107,7 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
     return (
         context.with_record(seeded=0)
         .with_reseed(original=None, undo=False, seed_ran=False, kept=tuple(kept))
-        .update(remark="moved the member's original data back")
+        .update(log_message="moved the member's original data back")
     )
 
 
@@ -108,11 +115,11 @@ def handle_undo_failure(context: Context, reason: str) -> Context:
     """Record that a seed could not be undone.  etcd stays down, and the next command retries."""
     message = f"the data cannot be moved back: {reason}"
     return context.with_reseed(undo_failed=True, failed="hold", reason=message).update(
-        remark=message
+        log_message=message
     )
 
 
-def let_run(context: Context) -> Context:
+def end_hold(context: Context) -> Context:
     """Clear the state of the hold and earlier crashes, so that etcd can start again."""
     reseed = context.model.reseed
     outage = context.model.outage
@@ -125,7 +132,7 @@ def let_run(context: Context) -> Context:
     ).update(
         crashes=Crashes(),
         outage=outage if outage and outage.final else None,
-        remark="no longer held",
+        log_message="no longer held",
     )
 
 
@@ -139,7 +146,7 @@ def plan_hold(context: Context) -> Context:
     assert model.spec is not None
     if model.etcd.process is not Process.NONE:
         return plan_stop(context)
-    if model.under_way(*WORK):
+    if model.under_way(*DATA_OPERATIONS):
         return context
     if reseed.undo:
         return context if reseed.undo_failed else context.ask(_undo_seed_command(model))
@@ -150,7 +157,11 @@ def plan_hold(context: Context) -> Context:
 
 def plan_cancel(context: Context) -> Context:
     """Cancel the operation on the stopped member's data, if one is in progress and can stop."""
-    return context.ask(CancelWork(), every=1.0) if context.model.under_way(*WORK) else context
+    return (
+        context.ask(CancelWork(), every=1.0)
+        if context.model.under_way(*DATA_OPERATIONS)
+        else context
+    )
 
 
 def _undo_seed_command(model: Model) -> PutBack:
@@ -236,7 +247,7 @@ def plan_removal(context: Context) -> Context:
     This waits while another operation works on the disk.
     """
     reseed = context.model.reseed
-    if context.model.under_way(RemoveKept, *WORK):
+    if context.model.under_way(RemoveKept, *DATA_OPERATIONS):
         return context
     space = reclaimable_space(context.model)
     if not reseed.to_delete:
@@ -244,12 +255,12 @@ def plan_removal(context: Context) -> Context:
             return context
         if context.now < reseed.space_check_at:
             return context.wake_by(reseed.space_check_at)
-    return context.with_reseed(space_check_at=context.now + ROOM_LOOK_EVERY).ask(
+    return context.with_reseed(space_check_at=context.now + SPACE_CHECK_INTERVAL).ask(
         RemoveKept(paths=reseed.to_delete, room=space)
     )
 
 
-def take_removed(context: Context) -> Context:
+def handle_kept_removed(context: Context) -> Context:
     """Forget the files that were deleted because the container's disk was short of space."""
     paths = event_of(context, KeptRemoved).paths
     original = context.model.reseed.original
@@ -262,7 +273,7 @@ def take_removed(context: Context) -> Context:
 def _forget_deleted(context: Context, paths: tuple[str, ...], log_prefix: str) -> Context:
     """Remove deleted `paths` from the list of files that reseeds left, and log them."""
     kept = tuple(path for path in context.model.reseed.kept if path not in paths)
-    return context.with_reseed(kept=kept).update(remark=f"{log_prefix}: {', '.join(paths)}")
+    return context.with_reseed(kept=kept).update(log_message=f"{log_prefix}: {', '.join(paths)}")
 
 
 def handle_deletion_result(context: Context, command: RemoveKept, error: str) -> Context:
@@ -271,5 +282,5 @@ def handle_deletion_result(context: Context, command: RemoveKept, error: str) ->
     remaining = tuple(path for path in reseed.to_delete if path not in command.paths)
     context = context.with_reseed(to_delete=remaining)
     if error:
-        return context.update(remark=f"old snapshots and data cannot be deleted: {error}")
+        return context.update(log_message=f"old snapshots and data cannot be deleted: {error}")
     return _forget_deleted(context, command.paths, "removed") if command.paths else context

@@ -23,7 +23,7 @@ from etcdmesos.protocol.orders import (
     SavedSnapshot,
     Seed,
 )
-from etcdmesos.statemachine.context import Stateful, StepContext, changed
+from etcdmesos.statemachine.context import Stateful, StepContext, with_fields
 
 
 class Process(enum.Enum):
@@ -68,7 +68,7 @@ class Task:
 
 @frozen(kw_only=True, slots=False)
 class Etcd:
-    """The etcd process and its last reported status.  It has no slots, which `changed` needs."""
+    """The etcd process and its last reported status.  It has no slots, which `with_fields` needs."""
 
     process: Process = Process.NONE
     run: int = 0
@@ -78,7 +78,7 @@ class Etcd:
     """The last run that has certainly exited."""
     pid: int = 0
     started_at: float = 0.0
-    signalled: int = 0
+    last_signal: int = 0
     """The last signal that was requested for this process, or 0."""
     stopping: bool = False
     """Whether a signal has reached this process.  It will not serve again."""
@@ -87,7 +87,7 @@ class Etcd:
     """The last status that this process reported."""
     serving_since: float | None = None
     """Since when every probe has shown this process as a serving voter."""
-    unwell_since: float | None = None
+    not_serving_since: float | None = None
     """Since when every probe has failed, or has shown that this process is not a serving voter."""
 
 
@@ -158,7 +158,7 @@ class Update:
 
 
 @frozen(kw_only=True)
-class Ending:
+class StatusContent:
     """The task state, message and reason that a status update reports."""
 
     state: str
@@ -271,7 +271,7 @@ class Reseed:
     """When to check next whether the files in `kept` still fit on the disk."""
     report_due: bool = False
     """Whether a command has arrived that was not answered with a report yet."""
-    told: Report | None = None
+    last_report: Report | None = None
     """The last report that was sent."""
 
     def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
@@ -346,18 +346,25 @@ class Model(Stateful):
     requested."""
     draining: bool = False
     """Whether the agent is being drained (DRAIN_AGENT), and the member waits to be replaced."""
-    ending: Ending | None = None
+    final_status: StatusContent | None = None
     """The task's final status, once it is stopping.  It is reported after etcd has been reaped."""
     kill_at: float = 0.0
     """When to follow SIGTERM with SIGKILL.  It is valid only while etcd is being stopped."""
-    leave_at: float | None = None
+    exit_deadline: float | None = None
     """When to exit even if the final update is not acknowledged.  None until that is queued."""
     updates: tuple[Update, ...] = ()
     """The status updates that the agent has not acknowledged, oldest first."""
     update_count: int = 0
-    said: tuple[str, bool | None, Held | None, bool, bool, str] = ("", None, None, False, False, "")
+    last_reported_status: tuple[str, bool | None, Held | None, bool, bool, str] = (
+        "",
+        None,
+        None,
+        False,
+        False,
+        "",
+    )
     """The state, health, hold, draining, loading and down values of the last status update."""
-    remark: str = ""
+    log_message: str = ""
     """A sentence for the log about the last event.  Empty if there is nothing worth logging."""
 
     @property
@@ -368,7 +375,7 @@ class Model(Stateful):
     @property
     def outage_to_report(self) -> Outage | None:
         """Return the outage, unless a hold or the end of the task explains why etcd is down."""
-        return self.outage if self.record.held is None and self.ending is None else None
+        return self.outage if self.record.held is None and self.final_status is None else None
 
 
 @frozen(kw_only=True, slots=False)
@@ -377,7 +384,7 @@ class Context(StepContext[Model]):
 
     def with_etcd(self, **changes: Any) -> Self:
         """Return a copy with these fields of `model.etcd` replaced."""
-        return self.update(etcd=changed(self.model.etcd, changes))
+        return self.update(etcd=with_fields(self.model.etcd, changes))
 
     def with_reseed(self, **changes: Any) -> Self:
         """Return a copy with these fields of `model.reseed` replaced."""

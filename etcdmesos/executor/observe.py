@@ -6,7 +6,7 @@ import json
 
 from attrs import evolve
 
-from etcdmesos.etcd.errors import refuses
+from etcdmesos.etcd.errors import is_auth_or_tls_error
 from etcdmesos.executor.agent import pause_before_subscribing
 from etcdmesos.executor.backups import handle_upload_failure
 from etcdmesos.executor.certificates import handle_install_result
@@ -28,7 +28,7 @@ from etcdmesos.executor.commands import (
     Subscribe,
     WriteExtended,
 )
-from etcdmesos.executor.crashes import how_it_ended, no_process
+from etcdmesos.executor.crashes import describe_exit, mark_etcd_exited
 from etcdmesos.executor.events import (
     CommandDone,
     CommandFailed,
@@ -53,10 +53,10 @@ from etcdmesos.executor.settings import (
     LONG_OUTAGE_PROBE_INTERVAL,
     LONG_OUTAGE_SECONDS,
     NOT_SERVING_PROBE_INTERVAL,
+    STABLE_UPTIME_SECONDS,
     STARTUP_PROBE_INTERVALS,
-    STAYS_UP,
-    TOOL_AFTER,
-    TOOL_AGAIN,
+    TOOL_FETCH_DELAY,
+    TOOL_RETRY_SECONDS,
     UPDATE_RETRY_SECONDS,
 )
 from etcdmesos.executor.snapshots import (
@@ -72,7 +72,7 @@ from etcdmesos.statemachine.step import Command
 # The agent
 
 
-def take_subscription(context: Context) -> Context:
+def handle_subscribed(context: Context) -> Context:
     """Record the new subscription.  The agent has the updates listed in it; the others are due."""
     command = context.ended
     listed_uuids = (
@@ -89,7 +89,7 @@ def take_subscription(context: Context) -> Context:
     ).update(updates=updates)
 
 
-def note_disconnected(context: Context) -> Context:
+def handle_disconnected(context: Context) -> Context:
     """Schedule the next attempt to subscribe, with a backoff.
 
     The agent may be down for days, so the reason is logged only when it changes.
@@ -105,10 +105,10 @@ def note_disconnected(context: Context) -> Context:
         down_since=context.now if link.subscribed else link.down_since,
         failed_attempts=link.failed_attempts + 1,
         retry_at=context.now + pause,
-    ).update(remark=f"not subscribed: {reason}" if reason != link.reason else "")
+    ).update(log_message=f"not subscribed: {reason}" if reason != link.reason else "")
 
 
-def take_acknowledgement(context: Context) -> Context:
+def handle_update_acknowledged(context: Context) -> Context:
     """Forget a status update that the agent has stored."""
     event = event_of(context, UpdateAcknowledged)
     task = context.model.task
@@ -120,18 +120,18 @@ def take_acknowledgement(context: Context) -> Context:
     )
 
 
-def drop_refused(context: Context) -> Context:
+def drop_refused_update(context: Context) -> Context:
     """Drop a status update that the agent will never accept, so that it blocks no later ones."""
     event = event_of(context, UpdateRefused)
     updates = context.model.updates
     states = [update.state for update in updates if update.uuid == event.uuid]
     return context.update(
         updates=tuple(update for update in updates if update.uuid != event.uuid),
-        remark=f"gave up reporting {', '.join(states)}: {event.reason}",
+        log_message=f"gave up reporting {', '.join(states)}: {event.reason}",
     )
 
 
-def take_task(context: Context) -> Context:
+def accept_task(context: Context) -> Context:
     """Accept the launched task, and record the epoch of the scheduler that launched it."""
     event = event_of(context, TaskLaunched)
     spec = MemberSpec.from_json(event.data)
@@ -146,7 +146,7 @@ def take_task(context: Context) -> Context:
         ),
         spec=spec,
         record=record,
-        remark=f"task {event.task_id} will run member {spec.name}",
+        log_message=f"task {event.task_id} will run member {spec.name}",
     )
     return _hold_from_launch(context, spec) if spec.restores else context
 
@@ -178,7 +178,7 @@ def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
 # etcd
 
 
-def take_preparation(context: Context) -> Context:
+def handle_etcd_prepared(context: Context) -> Context:
     """Record what the preparation found: etcd's version, its address, memory and earlier files."""
     prepared = event_of(context, EtcdPrepared)
     spec = context.model.spec
@@ -188,41 +188,41 @@ def take_preparation(context: Context) -> Context:
         etcd_version=prepared.version,
         memory=prepared.memory,
         had_data=spec.data_from != "",
-        remark=f"prepared to run etcd {prepared.version}",
+        log_message=f"prepared to run etcd {prepared.version}",
     ).with_reseed(kept=prepared.kept)
 
 
-def note_started(context: Context) -> Context:
+def handle_etcd_started(context: Context) -> Context:
     """Record that the etcd process has started, and probe it immediately."""
     event = event_of(context, EtcdStarted)
     context = context.with_etcd(
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
     return context.with_reseed(seed_ran=context.model.record.seeded != 0).update(
-        remark=f"etcd is running as process {event.pid}"
+        log_message=f"etcd is running as process {event.pid}"
     )
 
 
-def note_exit(context: Context) -> Context:
+def handle_requested_exit(context: Context) -> Context:
     """Record that etcd has exited as requested, and forget its last status."""
     exited = event_of(context, EtcdExited)
-    description = how_it_ended(exited.wait_status, exited.log_tail)
-    return no_process(context).update(remark=f"etcd {description}")
+    description = describe_exit(exited.wait_status, exited.log_tail)
+    return mark_etcd_exited(context).update(log_message=f"etcd {description}")
 
 
-def note_serving(context: Context) -> Context:
+def mark_serving(context: Context) -> Context:
     """Record that etcd serves as a voter.  The first time, schedule the restore tool's download."""
     health = context.model.etcd.health
     leader = health.leader if health else ""
     needs_tool = not context.model.served and context.model.settings.tool is not None
     return context.update(
         served=True,
-        fetch_tool_at=context.now + TOOL_AFTER if needs_tool else context.model.fetch_tool_at,
-        remark=f"serving as a voter; the leader is {leader}",
+        fetch_tool_at=context.now + TOOL_FETCH_DELAY if needs_tool else context.model.fetch_tool_at,
+        log_message=f"serving as a voter; the leader is {leader}",
     )
 
 
-def take_health(context: Context) -> Context:
+def handle_member_probed(context: Context) -> Context:
     """Record the status that etcd reported, unless it comes from an earlier process."""
     event = event_of(context, MemberProbed)
     etcd = context.model.etcd
@@ -234,7 +234,7 @@ def take_health(context: Context) -> Context:
     )
     if health.serving_voter:
         since = context.now if etcd.serving_since is None else etcd.serving_since
-        context = context.with_etcd(serving_since=since, unwell_since=None).update(
+        context = context.with_etcd(serving_since=since, not_serving_since=None).update(
             served_at=context.now
         )
     else:
@@ -245,8 +245,8 @@ def take_health(context: Context) -> Context:
 def _mark_not_serving(context: Context) -> Context:
     """Record that etcd is not a serving voter, or did not respond to a probe."""
     etcd = context.model.etcd
-    since = context.now if etcd.unwell_since is None else etcd.unwell_since
-    return context.with_etcd(serving_since=None, unwell_since=since)
+    since = context.now if etcd.not_serving_since is None else etcd.not_serving_since
+    return context.with_etcd(serving_since=None, not_serving_since=since)
 
 
 def _schedule_next_probe(context: Context) -> Context:
@@ -259,7 +259,7 @@ def _probe_interval(model: Model, now: float) -> float:
     etcd = model.etcd
     if etcd.serving_since is not None:
         return model.settings.probe_interval
-    if etcd.unwell_since is not None and now - etcd.unwell_since >= LONG_OUTAGE_SECONDS:
+    if etcd.not_serving_since is not None and now - etcd.not_serving_since >= LONG_OUTAGE_SECONDS:
         return LONG_OUTAGE_PROBE_INTERVAL
     age = now - etcd.started_at
     return next(
@@ -285,7 +285,7 @@ def start_failed(context: Context) -> bool:
     )
 
 
-def take_outcome(context: Context) -> Context:
+def handle_command_result(context: Context) -> Context:
     """Apply a command's generic result: done, failed or unknown.
 
     Many commands report their success with an event of their own, so only their failures get here.
@@ -300,19 +300,22 @@ def take_outcome(context: Context) -> Context:
             )
         case ProbeMember(run=run) if run == etcd.run:
             # An etcd that denies access is alive, but that says nothing about whether it serves.
-            denied = refuses(getattr(event, "reason", ""))
-            if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STAYS_UP:
+            denied = is_auth_or_tls_error(getattr(event, "reason", ""))
+            if (
+                etcd.process is Process.ALIVE
+                and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS
+            ):
                 context = context.update(outage=None)
             return _schedule_next_probe(context if denied else _mark_not_serving(context))
         case Subscribe():
             # The command was dropped because the record could not be saved.  Retry after a pause.
             return context.with_link(retry_at=context.now + UPDATE_RETRY_SECONDS)
         case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
-            return context.with_etcd(signalled=0)
+            return context.with_etcd(last_signal=0)
         case SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
             return context.with_etcd(stopping=True)
         case StartEtcd() if start_failed(context):
-            return no_process(context)
+            return mark_etcd_exited(context)
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
             return _handle_reseed_result(context, event.command, event)
         case WriteExtended(order=extend):
@@ -322,7 +325,7 @@ def take_outcome(context: Context) -> Context:
         case InstallCertificate():
             return handle_install_result(context, getattr(event, "reason", ""))
         case FetchTool() if not isinstance(event, CommandDone):
-            return context.update(fetch_tool_at=context.now + TOOL_AGAIN)
+            return context.update(fetch_tool_at=context.now + TOOL_RETRY_SECONDS)
         case SendBackup(name=name):
             reason = getattr(event, "reason", "")
             return handle_upload_failure(context, name, reason)
@@ -365,13 +368,13 @@ def _handle_update_result(context: Context, uuid: str, *, accepted: bool) -> Con
     return context.update(updates=tuple(updates))
 
 
-def save_failed(context: Context) -> Context:
+def roll_back_record(context: Context) -> Context:
     """Roll the record back after a failed save, so that an unsaved hold does not stop etcd."""
     saved = context.model.record_before
     unsaved = context.model.record
     # Keep the epoch and the generation in memory, so that old commands are still rejected.
     record = evolve(saved, epoch=unsaved.epoch, generation=unsaved.generation)
-    context = context.update(record=record, remark="the record could not be saved")
+    context = context.update(record=record, log_message="the record could not be saved")
     if unsaved.held is None or saved.held is not None:
         return context
     return context.with_reseed(failed="hold", reason="the record could not be saved")

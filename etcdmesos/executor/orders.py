@@ -37,9 +37,9 @@ from etcdmesos.protocol.orders import (
     ReseedOrder,
     Seed,
     TakeSnapshot,
+    command_type_name,
     decode,
     encode,
-    name_of,
 )
 from etcdmesos.statemachine.context import event_of
 
@@ -53,7 +53,7 @@ def _request_log_check(context: Context, *, v2_store: bool = False) -> Context:
     return context.update(log_check=check)
 
 
-def take_log_search(context: Context) -> Context:
+def handle_log_searched(context: Context) -> Context:
     """Record the result of the log check until it can be reported."""
     blocker = event_of(context, LogSearched).obstacle
     return context.update(log_check=evolve(context.model.log_check, blocker=blocker))
@@ -78,18 +78,18 @@ def plan_log_check(context: Context) -> Context:
 # Commands from the scheduler
 
 
-def take_message(context: Context) -> Context:
+def handle_message(context: Context) -> Context:
     """Apply a scheduler's command, unless it is for another task or from a replaced scheduler."""
     try:
         command = decode(event_of(context, MessageReceived).data)
     except BadMessage as error:
-        return context.update(remark=f"ignored a message: {error}")
+        return context.update(log_message=f"ignored a message: {error}")
     if not isinstance(command, Order):
-        return context.update(remark="ignored a message that is not a command")
+        return context.update(log_message="ignored a message that is not a command")
     model = context.model
     record = model.record
     if model.task is None or command.task_id != model.task.id:
-        return context.update(remark=f"ignored a command for another task, {command.task_id}")
+        return context.update(log_message=f"ignored a command for another task, {command.task_id}")
     # These two do not touch the data, so they are answered whatever their epoch is.
     if isinstance(command, DescribeCopy):
         return context.update(copy_report_due=True, members_requested=command.with_members)
@@ -99,13 +99,13 @@ def take_message(context: Context) -> Context:
         message = (
             f"rejected a command from epoch {command.epoch}: the highest seen is {record.epoch}"
         )
-        return context.with_reseed(report_due=True).update(remark=message)
+        return context.with_reseed(report_due=True).update(log_message=message)
     if command.epoch > record.epoch:
         # An extension may have failed only because the scheduler that served its revisions exited.
         context = _clear_failure(context, ExtendSnapshot)
     context = context.with_record(epoch=command.epoch)
-    if model.ending is not None:
-        return context.update(remark="ignored a command: the task is stopping")
+    if model.final_status is not None:
+        return context.update(log_message="ignored a command: the task is stopping")
     if isinstance(command, ReseedOrder):
         return _handle_reseed_command(context, command)
     if isinstance(command, Backup | CancelBackup):
@@ -116,20 +116,24 @@ def take_message(context: Context) -> Context:
         return handle_discard(context, command)
     if isinstance(command, CheckLog):
         return _request_log_check(context, v2_store=isinstance(command, CheckV2Store))
-    return context.update(remark=f"ignored an unknown command: {name_of(type(command))}")
+    return context.update(
+        log_message=f"ignored an unknown command: {command_type_name(type(command))}"
+    )
 
 
 def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
     """Apply a reseed command unless its attempt is over.  It gets a report in any case."""
     context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
-    kind = name_of(type(command))
+    kind = command_type_name(type(command))
     if command.generation < generation:
         message = f"ignored {kind} of generation {command.generation}: superseded by {generation}"
-        return context.update(remark=message)
+        return context.update(log_message=message)
     if command.generation > generation:
         context = _begin_attempt(context, command.generation)
-    context = context.update(remark=f"received command {kind}, generation {command.generation}")
+    context = context.update(
+        log_message=f"received command {kind}, generation {command.generation}"
+    )
     if context.model.reseed.released and not isinstance(command, Release):
         return context  # delayed: Release is the last command of a generation
     match command:
@@ -171,8 +175,10 @@ def _begin_attempt(context: Context, generation: int) -> Context:
 
 def fail_command(context: Context, kind: type[Order], reason: str) -> Context:
     """Record that a scheduler's command of this kind failed, so that the next report says why."""
-    name = name_of(kind)
-    return context.with_reseed(failed=name, reason=reason).update(remark=f"{name} failed: {reason}")
+    name = command_type_name(kind)
+    return context.with_reseed(failed=name, reason=reason).update(
+        log_message=f"{name} failed: {reason}"
+    )
 
 
 def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
@@ -251,7 +257,7 @@ def _has_complete_snapshot(reseed: Reseed) -> bool:
     log_end = reseed.log_end
     if snapshot is None:
         return False
-    return log_end is None or snapshot.reaches(max(log_end.commit_index, log_end.last_index))
+    return log_end is None or snapshot.covers_index(max(log_end.commit_index, log_end.last_index))
 
 
 def _handle_seed(context: Context, command: Seed) -> Context:
@@ -294,7 +300,7 @@ def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
 def _clear_failure(context: Context, kind: type[Order]) -> Context:
     """Forget the last failure if it was of a command of this kind."""
     reseed: Reseed = context.model.reseed
-    if reseed.failed != name_of(kind):
+    if reseed.failed != command_type_name(kind):
         return context
     return context.update(reseed=evolve(reseed, failed="", reason=""))
 
@@ -310,16 +316,20 @@ _STATE_BY_PHASE = {
 """The reported state for each phase of the chart that has one of its own."""
 
 
-def plan_answer(context: Context) -> Context:
+def plan_reseed_report(context: Context) -> Context:
     """Send a reseed report if a command awaits one, or if the last report is out of date."""
     model = context.model
     reseed = model.reseed
     if model.task is None or not model.link.subscribed:
         return context
-    if not reseed.report_due and (reseed.told is None or _build_report(model) == reseed.told):
+    if not reseed.report_due and (
+        reseed.last_report is None or _build_report(model) == reseed.last_report
+    ):
         return context
     report = _build_report(model)
-    return context.with_reseed(report_due=False, told=report).emit(SendMessage(data=encode(report)))
+    return context.with_reseed(report_due=False, last_report=report).emit(
+        SendMessage(data=encode(report))
+    )
 
 
 def _build_report(model: Model) -> Report:

@@ -9,9 +9,9 @@ from __future__ import annotations
 import signal
 from itertools import takewhile
 
-from etcdmesos.etcd.disk_budget import LOG_FILES, RECENT_SHARE, DiskBudget
-from etcdmesos.etcd.members import secure_options
-from etcdmesos.etcd.versions import option, option_name
+from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, RECENT_LOG_SHARE, DiskBudget
+from etcdmesos.etcd.members import etcd_tls_options
+from etcdmesos.etcd.versions import option_arguments, option_name
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacks_certificate
 from etcdmesos.executor.commands import (
     AwaitedPeer,
@@ -105,7 +105,7 @@ def plan_probe(context: Context) -> Context:
     return context.ask(ProbeMember(run=etcd.run, client_url=spec.client_url))
 
 
-def plan_tool(context: Context) -> Context:
+def plan_tool_download(context: Context) -> Context:
     """Download the restore tool in advance, so that a recovery does not have to wait for it."""
     tool = context.model.settings.tool
     fetch_at = context.model.fetch_tool_at
@@ -132,16 +132,16 @@ def plan_stop(context: Context) -> Context:
     else:
         stop_signal = signal.SIGTERM
         context = context.wake_by(model.kill_at)
-    if etcd.signalled in (stop_signal, signal.SIGKILL):
+    if etcd.last_signal in (stop_signal, signal.SIGKILL):
         return context
     commands_before = context.commands
     context = context.ask(SignalEtcd(run=etcd.run, signal=stop_signal))
     # `ask` sends nothing while the same command is in progress or waits for a retry.
     was_sent = context.commands != commands_before
-    return context.with_etcd(signalled=stop_signal) if was_sent else context
+    return context.with_etcd(last_signal=stop_signal) if was_sent else context
 
 
-def leave(context: Context) -> Context:
+def exit_executor(context: Context) -> Context:
     """Exit the executor, with status 1 only if it never managed to subscribe to the agent.
 
     A failed task is not a failure of the executor, so the status is 0 then.
@@ -153,8 +153,8 @@ def leave(context: Context) -> Context:
             if model.link.reason
             else "no agent was reachable"
         )
-        return context.emit(Exit(status=1, reason=model.remark or reason))
-    status = model.ending
+        return context.emit(Exit(status=1, reason=model.log_message or reason))
+    status = model.final_status
     failed = status is not None and status.state == "TASK_FAILED"
     return context.emit(Exit(status=0, reason=status.message if status and failed else ""))
 
@@ -187,13 +187,13 @@ def command_line(
             if option_name(argument) not in set_by_operator
         ),
         *tls_arguments(spec, key_file, version),
-        *arguments(spec, data_directory),
+        *member_arguments(spec, data_directory),
     )
 
 
-def arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
+def member_arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
     """Return the member's basic arguments, valid since etcd 3.4, and the operator's options."""
-    listen_url = f"{spec.scheme}://{spec.own_host}"
+    listen_url = f"{spec.scheme}://{spec.listen_host}"
     basic_options = {
         "name": spec.name,
         "data-dir": data_directory,
@@ -217,9 +217,9 @@ def arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
     }
     # An option may contain a URL to listen on, such as that for metrics.  Behind a NAT, etcd must
     # listen on the local address.
-    options = (text.replace(f"//{spec.host}:", f"//{spec.own_host}:") for text in spec.options)
+    options = (text.replace(f"//{spec.host}:", f"//{spec.listen_host}:") for text in spec.options)
     # Without TLS, the host whitelist applies to this executor too, so add the member's addresses.
-    hosts = ",".join(dict.fromkeys((spec.host.strip("[]"), spec.own_host.strip("[]"))))
+    hosts = ",".join(dict.fromkeys((spec.host.strip("[]"), spec.listen_host.strip("[]"))))
     options = (
         f"{text},{hosts}" if text.startswith(HOST_WHITELIST_OPTION) else text for text in options
     )
@@ -237,7 +237,7 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
     if not memory and not disk:
         return ()
     entries_in_memory = int(memory * RAFT_LOG_MEMORY_SHARE / MAX_REQUEST_BYTES)
-    entries_on_disk = int(disk * RECENT_SHARE / MAX_REQUEST_BYTES)
+    entries_on_disk = int(disk * RECENT_LOG_SHARE / MAX_REQUEST_BYTES)
     max_entries = min(
         entries_in_memory // 3 if memory else 10_000, entries_on_disk if disk else 10_000, 10_000
     )
@@ -245,8 +245,8 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
     options = [f"--snapshot-count={snapshot_count}"]
     if memory:  # versions without this option always keep 5,000 more
         catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
-        options += option("snapshot-catchup-entries", catch_up_entries, version)
-    if disk and (wal_files := DiskBudget(size=disk).log_files) < LOG_FILES:
+        options += option_arguments("snapshot-catchup-entries", catch_up_entries, version)
+    if disk and (wal_files := DiskBudget(size=disk).log_files) < DEFAULT_KEPT_LOG_FILES:
         options.append(f"--max-wals={wal_files}")
     return tuple(options)
 
@@ -255,7 +255,7 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
     """Return the TLS options for this etcd `version`, or none if the member does not use TLS."""
     if not spec.secure:
         return ()
-    return secure_options(
+    return etcd_tls_options(
         certificate=CERTIFICATE,
         key=key_file,
         authorities=AUTHORITIES,

@@ -36,7 +36,7 @@ class Settings:
     probe, and the scheduler monitors the member's health."""
 
     @property
-    def stop_within(self) -> float:
+    def max_stop_seconds(self) -> float:
         """Return how long stopping etcd may take, so that there is still time to report its
         exit."""
         return self.shutdown_grace - min(2.0, 0.2 * self.shutdown_grace)
@@ -58,10 +58,10 @@ UPDATE_RETRY_SECONDS = 1.0
 FINAL_UPDATE_TIMEOUT = 5.0
 """How long to wait for the acknowledgement of the final status update before exiting anyway."""
 
-TOOL_AFTER = 5.0
+TOOL_FETCH_DELAY = 5.0
 """How long a member serves before it downloads the restore tool.  Others may still be starting."""
 
-TOOL_AGAIN = 60.0
+TOOL_RETRY_SECONDS = 60.0
 """The pause after a failed download of the restore tool."""
 
 BOOTSTRAP_WAIT = 0.5
@@ -89,7 +89,7 @@ RESTARTS_MAX = 5
 """After this many restarts without serving for CRASH_RESET_SECONDS, etcd counts as crashing.  An
 executor without data then fails its task.  One with data reports it, and continues to retry."""
 
-STAYS_UP = 10.0
+STABLE_UPTIME_SECONDS = 10.0
 """An etcd that has run for this long no longer counts as down, even if it does not answer: without
 a quorum, etcd before 3.6 does not open its client port."""
 
@@ -99,6 +99,6 @@ CRASH_RESET_SECONDS = 60.0
 FAILED_SEEDS_KEPT = 2
 """How many failed seeds keep their data in the sandbox.  This never limits the original data."""
 
-ROOM_LOOK_EVERY = 10.0
+SPACE_CHECK_INTERVAL = 10.0
 """The time between checks of the disk usage while there are files that could be deleted.  Agents
 check every 15 s."""

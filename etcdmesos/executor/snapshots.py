@@ -13,7 +13,7 @@ from attrs import evolve
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.executor.certificates import lacks_certificate
 from etcdmesos.executor.commands import (
-    WORK,
+    DATA_OPERATIONS,
     FetchSnapshot,
     RestoreSeed,
     RunCopy,
@@ -41,7 +41,7 @@ from etcdmesos.protocol.orders import (
 from etcdmesos.statemachine.context import event_of
 
 
-def take_saved(context: Context) -> Context:
+def handle_snapshot_saved(context: Context) -> Context:
     """Record a saved snapshot, and make it the member's snapshot unless it is out of date."""
     event = event_of(context, SnapshotSaved)
     model = context.model
@@ -51,7 +51,7 @@ def take_saved(context: Context) -> Context:
         snapshot = evolve(snapshot, tail=context.ended.tail)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(remark=message)
+    context = context.with_reseed(kept=kept).update(log_message=message)
     if event.of_copy and not reseed.measuring:
         return context  # no longer wanted
     if event.of_copy:
@@ -65,13 +65,13 @@ def take_saved(context: Context) -> Context:
     return discard_old_snapshots(context)
 
 
-def take_extended(context: Context) -> Context:
+def handle_snapshot_extended(context: Context) -> Context:
     """Record a snapshot that was extended from the change log, and use it if it is still wanted."""
     snapshot = event_of(context, SnapshotExtended).snapshot
     reseed = context.model.reseed
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
-    context = context.with_reseed(kept=kept).update(remark=message)
+    context = context.with_reseed(kept=kept).update(log_message=message)
     command = context.ended
     if not isinstance(command, WriteExtended) or command.order != reseed.extend:
         return context
@@ -130,7 +130,7 @@ def plan_snapshot(context: Context) -> Context:
     )
 
 
-def plan_copy(context: Context) -> Context:
+def plan_snapshot_work(context: Context) -> Context:
     """Produce the snapshot that the scheduler wants from a held member, and cancel unwanted work.
 
     That means extending the snapshot, downloading a backup, or running etcd on a copy of the data.
@@ -138,7 +138,7 @@ def plan_copy(context: Context) -> Context:
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
-    operation = model.under_way(*WORK)
+    operation = model.under_way(*DATA_OPERATIONS)
     if model.record.held is None and operation:
         return plan_cancel(context)
     if isinstance(operation, WriteExtended):
@@ -202,7 +202,7 @@ def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
 def _plan_fetch(context: Context, command: FetchBackup) -> Context:
     """Download the backup.  First cancel a download from another URL: its scheduler may be gone."""
     generation = context.model.record.generation
-    operation = context.model.under_way(*WORK)
+    operation = context.model.under_way(*DATA_OPERATIONS)
     if operation:
         same_download = isinstance(operation, FetchSnapshot) and operation.url == command.url
         return context if same_download else plan_cancel(context)
@@ -221,7 +221,7 @@ def _plan_fetch(context: Context, command: FetchBackup) -> Context:
     )
 
 
-def take_seed(context: Context) -> Context:
+def become_seed(context: Context) -> Context:
     """End the hold after the seed was restored, so that etcd starts a new one-member cluster."""
     seed = context.model.reseed.seed
     spec = context.model.spec
@@ -244,22 +244,22 @@ def take_seed(context: Context) -> Context:
             had_data=True,
             crashes=Crashes(),
             outage=None,
-            remark=f"restored the chosen snapshot as the seed of generation {seed.generation}",
+            log_message=f"restored the chosen snapshot as the seed of generation {seed.generation}",
         )
     )
 
 
-def note_restored(context: Context) -> Context:
+def log_unneeded_seed(context: Context) -> Context:
     """Log that a seed was restored after its attempt was abandoned or the task began to stop."""
     generation = event_of(context, SeedRestored).generation
-    return context.update(remark=f"the seed of generation {generation} is no longer needed")
+    return context.update(log_message=f"the seed of generation {generation} is no longer needed")
 
 
 def fail_seed(context: Context) -> Context:
     """Record that restoring the seed failed, and have the member's original data moved back."""
     reason = event_of(context, CommandFailed).reason
     return context.with_reseed(seed=None, undo=True, failed="seed", reason=reason).update(
-        remark=f"seeding failed: {reason}"
+        log_message=f"seeding failed: {reason}"
     )
 
 
@@ -268,7 +268,7 @@ def plan_restore(context: Context) -> Context:
     model = context.model
     reseed = model.reseed
     spec = model.spec
-    if model.under_way(*WORK):
+    if model.under_way(*DATA_OPERATIONS):
         return plan_cancel(context) if reseed.seed is None else context
     seed = reseed.seed
     assert seed is not None

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.agent import queue_update
-from etcdmesos.executor.crashes import DATA_GONE, describe_crash, how_it_ended, no_process
+from etcdmesos.executor.crashes import DATA_GONE, describe_crash, describe_exit, mark_etcd_exited
 from etcdmesos.executor.events import (
     CommandFailed,
     DataMissing,
@@ -18,7 +18,7 @@ from etcdmesos.executor.events import (
     ShutdownAsked,
     TaskLaunched,
 )
-from etcdmesos.executor.model import Context, Ending, Task
+from etcdmesos.executor.model import Context, StatusContent, Task
 from etcdmesos.executor.settings import RESTARTS_MAX
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.context import event_of
@@ -57,13 +57,16 @@ def refuse_second_task(context: Context) -> Context:
     event = event_of(context, TaskLaunched)
     task = context.model.task
     if task is not None and task.id == event.task_id:
-        return context.update(remark="the agent sent the same task again")
+        return context.update(log_message="the agent sent the same task again")
     message = "an executor runs only one member, and this one already has its task"
     if task is not None:
         message += f": {task.id}"
-    context = context.update(remark=f"refused task {event.task_id}: {message}")
+    context = context.update(log_message=f"refused task {event.task_id}: {message}")
     return queue_update(
-        context, Ending(state=FAILED, message=message, reason=INVALID), event.task_id, last=False
+        context,
+        StatusContent(state=FAILED, message=message, reason=INVALID),
+        event.task_id,
+        last=False,
     )
 
 
@@ -78,7 +81,7 @@ def fail_data_gone(context: Context) -> Context:
 
     A member never starts empty under its old name, as it would have forgotten its votes.
     """
-    return _fail_task(no_process(context), DATA_GONE, for_good=True)
+    return _fail_task(mark_etcd_exited(context), DATA_GONE, for_good=True)
 
 
 def fail_data_missing(context: Context) -> Context:
@@ -90,16 +93,16 @@ def fail_data_missing(context: Context) -> Context:
     return _fail_task(context, f"{DATA_GONE}: {reason}", for_good=True)
 
 
-def fail_crashes(context: Context) -> Context:
+def fail_after_crashes(context: Context) -> Context:
     """Fail the task, because etcd keeps crashing and there is no data to keep."""
     message = f"{describe_crash(context)}; gave up after {RESTARTS_MAX} restarts"
-    return _fail_task(no_process(context), message)
+    return _fail_task(mark_etcd_exited(context), message)
 
 
-def note_drain(context: Context) -> Context:
+def mark_draining(context: Context) -> Context:
     """Keep running on a draining agent.  The scheduler kills the task once a replacement serves."""
     message = "the agent is being drained: this member runs until the scheduler has replaced it"
-    return context.update(draining=True, remark=message)
+    return context.update(draining=True, log_message=message)
 
 
 def stop_for_kill(context: Context) -> Context:
@@ -114,31 +117,33 @@ def stop_for_kill(context: Context) -> Context:
 def stop_for_shutdown(context: Context) -> Context:
     """Start to stop etcd before the agent, or the sender of the signal, kills the executor."""
     sender = event_of(context, ShutdownAsked).by
-    return _stop_task(context, f"shut down: {sender}", context.model.settings.stop_within)
+    return _stop_task(context, f"shut down: {sender}", context.model.settings.max_stop_seconds)
 
 
 def stop_without_agent(context: Context) -> Context:
     """Stop etcd, because the agent will never take this executor back."""
     model = context.model
     detail = f" ({model.link.reason})" if model.link.reason else ""
-    return _stop_task(context, f"the agent is permanently lost{detail}", model.settings.stop_within)
+    return _stop_task(
+        context, f"the agent is permanently lost{detail}", model.settings.max_stop_seconds
+    )
 
 
-def hasten_kill(context: Context) -> Context:
+def shorten_grace_for_kill(context: Context) -> Context:
     """Let a repeated KILL shorten etcd's remaining grace period, but never extend it."""
     grace = event_of(context, KillAsked).grace_seconds
     return context if grace is None else _shorten_grace(context, grace)
 
 
-def hasten_shutdown(context: Context) -> Context:
+def shorten_grace_for_shutdown(context: Context) -> Context:
     """Shorten etcd's grace period after SHUTDOWN, as the agent's own one applies despite a KILL."""
-    return _shorten_grace(context, context.model.settings.stop_within)
+    return _shorten_grace(context, context.model.settings.max_stop_seconds)
 
 
-def unknown_kill(context: Context) -> Context:
+def ignore_unknown_kill(context: Context) -> Context:
     """Log and ignore a KILL for another task."""
     return context.update(
-        remark=f"ignored a KILL for another task, {event_of(context, KillAsked).task_id}"
+        log_message=f"ignored a KILL for another task, {event_of(context, KillAsked).task_id}"
     )
 
 
@@ -146,17 +151,17 @@ def _fail_task(
     context: Context, message: str, reason: str = "", *, for_good: bool = False
 ) -> Context:
     """Set the final status to TASK_FAILED.  `for_good` means that the member's data is gone."""
-    status = Ending(state=FAILED, message=message, reason=reason, for_good=for_good)
-    return context.update(ending=status, remark=message)
+    status = StatusContent(state=FAILED, message=message, reason=reason, for_good=for_good)
+    return context.update(final_status=status, log_message=message)
 
 
 def _stop_task(context: Context, message: str, grace: float) -> Context:
     """Set the final status to TASK_KILLED, and give etcd at most `grace` seconds to exit."""
-    grace = max(0.0, min(grace, context.model.settings.stop_within))
+    grace = max(0.0, min(grace, context.model.settings.max_stop_seconds))
     return context.update(
-        ending=Ending(state=KILLED, message=message),
+        final_status=StatusContent(state=KILLED, message=message),
         kill_at=context.now + grace,
-        remark=f"stopping: {message}",
+        log_message=f"stopping: {message}",
     )
 
 
@@ -165,12 +170,12 @@ def _shorten_grace(context: Context, grace: float) -> Context:
     return context.update(kill_at=min(context.model.kill_at, context.now + max(0.0, grace)))
 
 
-def add_how_it_ended(context: Context) -> Context:
+def append_exit_status(context: Context) -> Context:
     """Append etcd's exit status to the message of the task's final status."""
-    status = context.model.ending
+    status = context.model.final_status
     assert status is not None
     exited = event_of(context, EtcdExited)
-    exit_description = how_it_ended(exited.wait_status, exited.log_tail)
+    exit_description = describe_exit(exited.wait_status, exited.log_tail)
     return context.update(
-        ending=evolve(status, message=f"{status.message}; etcd {exit_description}")
+        final_status=evolve(status, message=f"{status.message}; etcd {exit_description}")
     )

@@ -14,7 +14,13 @@ from attrs import evolve, frozen
 
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.members import ListedMember, MemberList, addresses, from_elsewhere, is_local
+from etcdmesos.etcd.members import (
+    ListedMember,
+    MemberList,
+    is_loopback_url,
+    network_urls,
+    remote_client_url,
+)
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.mesos.tasks import TaskState
 
@@ -102,13 +108,13 @@ def _with_remote_urls(voter: Voter, announced_url: str) -> Voter:
     The choices are, in order: its own URLs that are not loopback, the URL that the scheduler
     announced, and its client ports on the host of its peer URL.
     """
-    urls = tuple(url for url in voter.client_urls if not is_local(url))
-    peer_urls = addresses(voter.peer_urls)
+    urls = tuple(url for url in voter.client_urls if not is_loopback_url(url))
+    peer_urls = network_urls(voter.peer_urls)
     if not urls and announced_url:
         urls = (announced_url,)
     elif not urls and peer_urls:
-        local_urls = addresses(voter.client_urls)
-        urls = tuple(from_elsewhere(url, peer_urls[0]) for url in local_urls)
+        local_urls = network_urls(voter.client_urls)
+        urls = tuple(remote_client_url(url, peer_urls[0]) for url in local_urls)
     return evolve(voter, client_urls=urls or voter.client_urls)
 
 
@@ -122,7 +128,7 @@ class NotFound(EtcdMesosError):
 
 
 @frozen(kw_only=True)
-class Answers:
+class MemberResponses:
     """The results of asking members for a member list that a quorum has confirmed."""
 
     lists: Sequence[MemberList] = ()
@@ -130,7 +136,7 @@ class Answers:
     """One line for each member that returned no list, with the reason."""
 
 
-def joined(
+def merge_partial_lists(
     lists: Sequence[MemberList], previous: Cluster | None, silent_urls: Collection[str]
 ) -> Sequence[MemberList]:
     """Merge partial member lists, in which each voter lists only itself, into one per cluster.
@@ -168,35 +174,35 @@ def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberL
     return evolve(listing, members=tuple(members[member_id] for member_id in sorted(members)))
 
 
-def choose(answers: Answers, *, counts: str, found: str) -> Cluster:
+def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: str) -> Cluster:
     """Return the current cluster from the members' `answers`.  Raises NotFound.
 
-    `counts` is the ID of the current cluster: the one that the scheduler last announced, or else
+    `current_id` is the ID of the current cluster: the one that the scheduler last announced, or else
     the first one that was found.  If it is "", any cluster that responds is accepted, unless
     several do.  After a reseed the old members may still run somewhere, and only the scheduler can
     tell which cluster is current.
 
-    `found` is the ID that the last successful lookup returned, or "".
+    `last_found_id` is the ID that the last successful lookup returned, or "".
     """
     cluster_ids = sorted({listing.cluster_id for listing in answers.lists})
-    if not counts and len(cluster_ids) > 1:
+    if not current_id and len(cluster_ids) > 1:
         raise NotFound(
             f"members of {len(cluster_ids)} clusters answer ({', '.join(cluster_ids)}), and no "
             "scheduler says which one is current: set -admin-urls to the scheduler's address"
         )
-    wanted_id = counts or "".join(cluster_ids)
+    wanted_id = current_id or "".join(cluster_ids)
     for listing in answers.lists:
         if listing.cluster_id == wanted_id:
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
-    another_is_current = counts not in ("", found)
-    only_others_respond = bool(cluster_ids) and found not in cluster_ids
-    outdated = bool(found) and (another_is_current or only_others_respond)
+    another_is_current = current_id not in ("", last_found_id)
+    only_others_respond = bool(cluster_ids) and last_found_id not in cluster_ids
+    outdated = bool(last_found_id) and (another_is_current or only_others_respond)
     raise NotFound(_not_found_reason(answers, cluster_ids, wanted_id), outdated=outdated)
 
 
-def _not_found_reason(answers: Answers, cluster_ids: Sequence[str], wanted_id: str) -> str:
+def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], wanted_id: str) -> str:
     """Return why the members' `answers` have no usable list of the cluster `wanted_id`."""
     if cluster_ids and wanted_id not in cluster_ids:
         return (
@@ -210,7 +216,7 @@ def _not_found_reason(answers: Answers, cluster_ids: Sequence[str], wanted_id: s
 
 # What the Mesos master and the scheduler report
 
-SEEDING = ("reseeding", "restoring")
+SEEDING_PHASES = ("reseeding", "restoring")
 """Clients must not use the members in these phases of `statecharts/cluster.yaml`."""
 
 
@@ -233,14 +239,14 @@ class Advice:
 
 
 @frozen(kw_only=True)
-class Announced:
+class Announcement:
     """What the active scheduler reports about its cluster."""
 
     cluster_id: str
     """The ID is "" while there is no cluster that clients may use."""
     client_urls: tuple[str, ...] = ()
     """The client URLs of all members."""
-    by_id: Mapping[str, str] = {}
+    client_url_by_id: Mapping[str, str] = {}
     """The client URLs by etcd's member ID, for the members whose ID is known."""
     corrupt: frozenset[str] = frozenset()
     """The ids of members that clients must not use."""
@@ -254,7 +260,7 @@ class Announced:
     """The scheduler's description of what it is waiting for."""
 
 
-def present(frameworks: Iterable[ListedFramework]) -> tuple[ListedFramework, ...]:
+def current_frameworks(frameworks: Iterable[ListedFramework]) -> tuple[ListedFramework, ...]:
     """Return the active frameworks, or all frameworks if none is active.
 
     A cluster keeps serving while its scheduler is down, and its framework is then inactive.
@@ -263,7 +269,7 @@ def present(frameworks: Iterable[ListedFramework]) -> tuple[ListedFramework, ...
     return tuple(framework for framework in listed if framework.active) or listed
 
 
-def hints(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
+def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
     """Return the admin URLs of the `frameworks`, and the client URLs of their running tasks."""
     client_urls: list[str] = []
     admin_urls: list[str] = []
@@ -271,13 +277,13 @@ def hints(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
         if framework.webui_url.startswith(("http://", "https://")):
             admin_urls.append(framework.webui_url)
         for task in framework.tasks:
-            labels = Labels.of(task.labels, cluster_name, framework.id)
+            labels = Labels.parse(task.labels, cluster_name, framework.id)
             if labels is not None and task.state is TaskState.RUNNING:
                 client_urls.append(labels.advertised_url)
     return Hints(client_urls=tuple(client_urls), admin_urls=tuple(admin_urls))
 
 
-def announced(stats: Any, cluster_name: str) -> Announced | None:
+def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
     """Parse the body of a scheduler's /stats, or return None if that scheduler is a standby.
 
     /stats gives the members, the cluster ID and the scheduler's role as of the same moment.  A
@@ -290,10 +296,10 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
         members_by_id = {
             str(member["id"]): member for member in stats["members"] if member.get("id")
         }
-        announcement = Announced(
+        announcement = Announcement(
             cluster_id=str(stats["cluster_id"]),
             client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
-            by_id={
+            client_url_by_id={
                 str(member["id"]): str(member["clientURL"])
                 for member in stats["members"]
                 if member.get("id") and member["clientURL"]
@@ -303,7 +309,7 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
             ),
             voters=_parse_voters(members_by_id),
             advice=_parse_advice(members_by_id),
-            reseeding=stats["phase"] in SEEDING,
+            reseeding=stats["phase"] in SEEDING_PHASES,
             why=str(stats["why"]),
         )
         return announcement if stats["role"] == "leader" else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 
-def admin_of(holder: object) -> str:
+def leader_admin_address(holder: object) -> str:
     """Return the leading scheduler's admin host:port, or "" if `holder` does not contain it.
 
     `holder` is the field of a standby's /stats that describes the leader.

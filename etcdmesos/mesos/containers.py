@@ -42,14 +42,14 @@ class Container:
         }
 
 
-def image_name(text: str) -> str:
+def validate_image_name(text: str) -> str:
     """Return `text` if it is empty or a valid Docker image name.  Raises ValueError otherwise."""
     if text and (len(text) > _MAX_IMAGE_NAME_LENGTH or not _IMAGE.fullmatch(text)):
         raise ValueError("expected an image name: [REGISTRY/]NAME[:TAG][@DIGEST]")
     return text
 
 
-def mounts_to_reach(sandbox: str, agent_id: str, framework_id: str) -> tuple[str, ...]:
+def mounts_for_old_sandbox(sandbox: str, agent_id: str, framework_id: str) -> tuple[str, ...]:
     """Return the directories that a new container must mount to take data from an old `sandbox`.
 
     The result is empty if the path of `sandbox` does not include the agent's work directory.
@@ -67,7 +67,7 @@ def mounts_to_reach(sandbox: str, agent_id: str, framework_id: str) -> tuple[str
     return (f"{agents_dir}/{framework_dir}" if match["framework"] == framework_dir else agents_dir,)
 
 
-def with_work_dir(sandbox: str, neighbour: str) -> str:
+def absolute_sandbox_path(sandbox: str, neighbour: str) -> str:
     """Return the full path of `sandbox`, using the work directory in the path of `neighbour`.
 
     `neighbour` is another sandbox on the same agent.  `sandbox` is returned unchanged if it is not

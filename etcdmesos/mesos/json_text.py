@@ -22,15 +22,15 @@ def loads(data: bytes) -> Any:
     """Parse the JSON document in `data`.  Raises ValueError or RecursionError if it is invalid."""
     text = data.decode("utf-8", "surrogateescape")
     value = json.loads(text)
-    return legible(value) if may_have_surrogates(text) else value
+    return replace_surrogates(value) if may_have_surrogates(text) else value
 
 
 def may_have_surrogates(text: str) -> bool:
-    """Return whether the parsed JSON `text` may need `legible`, which is much slower than this."""
+    """Return whether the parsed JSON `text` may need `replace_surrogates`, which is much slower than this."""
     return "\\u" in text or not text.isascii()
 
 
-def legible(value: Any) -> Any:
+def replace_surrogates(value: Any) -> Any:
     """Return a parsed JSON value in which every surrogate is replaced by U+FFFD.
 
     An agent's resources must be sent back to the master exactly as they came.  If the replacement
@@ -40,9 +40,11 @@ def legible(value: Any) -> Any:
         case str():
             return _SURROGATES.sub("\ufffd", value)
         case list():
-            return [legible(item) for item in value]
+            return [replace_surrogates(item) for item in value]
         case dict():
-            cleaned = {legible(key): legible(item) for key, item in value.items()}
+            cleaned = {
+                replace_surrogates(key): replace_surrogates(item) for key, item in value.items()
+            }
             if "resources" in cleaned and cleaned["resources"] != value["resources"]:
                 cleaned["resources"] = []
             return cleaned
@@ -70,7 +72,7 @@ class _OpenContainer:
     """The key or index of the current value, or of the previous one between two values."""
 
 
-class JsonPieces:
+class JsonStreamParser:
     """Splits one JSON document into small values ("pieces") while it arrives.
 
     A master's state can have a hundred megabytes, of which a reader needs a few kilobytes, so only
@@ -138,7 +140,7 @@ class JsonPieces:
     def _decode(self) -> tuple[Any, int]:
         """Return the value at the current position, and its end.  Raises JSONDecodeError."""
         value, end = _DECODER.raw_decode(self._text, self._position)
-        return (legible(value) if self._may_have_surrogates else value), end
+        return (replace_surrogates(value) if self._may_have_surrogates else value), end
 
     def _parse_buffer(self, *, last: bool) -> None:
         """Parse as much of the buffer as possible.  `last` means that no more text will come."""
@@ -256,7 +258,7 @@ def encode(record: bytes) -> bytes:
     return b"%d\n%b" % (len(record), record)
 
 
-class Decoder:
+class RecordIoDecoder:
     """Splits a RecordIO stream, which arrives in chunks of any size, into whole records.
 
     The work is linear in the number of bytes, however small the chunks are.  After a ValueError the

@@ -15,9 +15,9 @@ from typing import Any
 
 from attrs import define, evolve, field, frozen
 
-from etcdmesos.mesos.json_text import JsonPieces, Path
+from etcdmesos.mesos.json_text import JsonStreamParser, Path
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import is_offered
+from etcdmesos.mesos.resources import role_can_use
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.untrusted_text import printable
 
@@ -129,7 +129,7 @@ class _FrameworkBuilder:
         )
 
 
-class StateReading:
+class StateParser:
     """Parses the body of `/state` or `/state-summary`.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
@@ -142,7 +142,7 @@ class StateReading:
         self._withheld: dict[str, str] = {}
         # The path of a task is: frameworks, index, tasks, index.
         depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths=depths)
+        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._lists_seen: set[str] = set()
         self._registered: set[str] = set()
         self._completed: set[str] = set()
@@ -214,14 +214,14 @@ class StateReading:
             framework.add(path, value)
 
 
-class TasksReading:
+class TasksParser:
     """Parses the body of `/tasks`.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
     def __init__(self) -> None:
-        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths={})
+        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths={})
         self._saw_list = False
         self._tasks: dict[str, list[ListedTask]] = {}
 
@@ -244,7 +244,7 @@ class TasksReading:
             self._tasks.setdefault(value["framework_id"], []).append(_parse_task(value))
 
 
-class QuotaReading:
+class QuotaParser:
     """Parses the body of `/roles` for `MasterState.quota_left`.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
@@ -253,7 +253,7 @@ class QuotaReading:
     def __init__(self, role: str) -> None:
         """Look for the quota of `role`, which is the role that gets offers."""
         self._role = role
-        self._pieces = JsonPieces(
+        self._pieces = JsonStreamParser(
             opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
         )
         self._quota_left: dict[str, float] = {}
@@ -276,8 +276,8 @@ class QuotaReading:
 
 
 @frozen(kw_only=True)
-class Labelled:
-    """A framework that `LabelledFrameworks` found by a task's label, or by its name."""
+class MatchedFramework:
+    """A framework that `FrameworkSearch` found by a task's label, or by its name."""
 
     name: str
     value: str
@@ -285,7 +285,7 @@ class Labelled:
     webui_url: str
 
 
-class LabelledFrameworks:
+class FrameworkSearch:
     """Searches the body of `/state` for frameworks.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
@@ -296,7 +296,7 @@ class LabelledFrameworks:
         self._label = label
         self._name_prefix = name_prefix
         depths = {"frameworks": 4, "completed_frameworks": 4}
-        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths=depths)
+        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._saw_frameworks = False
         self._names: dict[int, str] = {}
         self._urls: dict[int, str] = {}
@@ -306,13 +306,13 @@ class LabelledFrameworks:
         """Parse the next bytes of the body."""
         self._pieces.feed(data)
 
-    def result(self) -> tuple[Labelled, ...]:
+    def result(self) -> tuple[MatchedFramework, ...]:
         """Return the matching frameworks, sorted by name.  Call this after the last `feed`."""
         self._pieces.finish()
         if not self._saw_frameworks:
             raise KeyError("frameworks")
         matches = [
-            Labelled(
+            MatchedFramework(
                 name=name,
                 value=self._label_values.get(index, ""),
                 webui_url=self._urls.get(index, ""),
@@ -356,7 +356,7 @@ def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
     if agent.get("resources", {}).get("gpus"):
         return GPUS
     reserved_roles = agent.get("reserved_resources", {})
-    has_own_reservation = any(is_offered(role, reserved_role) for reserved_role in reserved_roles)
+    has_own_reservation = any(role_can_use(role, reserved_role) for reserved_role in reserved_roles)
     all_reserved = reserved_roles and not (
         has_own_reservation or agent.get("unreserved_resources", {}).get("cpus")
     )
@@ -396,7 +396,7 @@ _EXECUTOR_LOG_LINE = re.compile(
 )
 
 
-def sandbox_of(framework_id: str, executor_id: str) -> str:
+def virtual_sandbox_path(framework_id: str, executor_id: str) -> str:
     """Return the virtual path under which an agent serves an executor's sandbox.
 
     The path does not depend on the work directory, and still works after the executor has exited.
@@ -404,7 +404,7 @@ def sandbox_of(framework_id: str, executor_id: str) -> str:
     return f"/frameworks/{framework_id}/executors/{executor_id}/runs/latest"
 
 
-def last_words(stderr: str) -> str:
+def summarize_stderr(stderr: str) -> str:
     """Return the last distinct messages in `stderr` as one line, to show why a program exited.
 
     Mesos' informational lines about fetched files are skipped.  The result is "" if nothing
@@ -430,7 +430,7 @@ def _log_message(line: str) -> str:
     return printable(line)
 
 
-class AgentReading:
+class AgentAddressParser:
     """Parses a master's `/slaves` for one agent's address.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
@@ -440,7 +440,7 @@ class AgentReading:
         """Look for `agent_id`.  With `by_name`, use its host name instead of its IP address."""
         self._agent_id = agent_id
         self._by_name = by_name
-        self._pieces = JsonPieces(opened=self._on_opened, piece=self._on_piece, depths={})
+        self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths={})
         self._saw_list = False
         self._address = ""
 
@@ -465,7 +465,7 @@ class AgentReading:
             self._address = f"{host or address}:{port}"
 
 
-class CapabilitiesReading:
+class CapabilitiesParser:
     """Parses a master's `/slaves` for one agent's capabilities.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
@@ -473,7 +473,7 @@ class CapabilitiesReading:
 
     def __init__(self, agent_id: str) -> None:
         self._agent_id = agent_id
-        self._pieces = JsonPieces(
+        self._pieces = JsonStreamParser(
             opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
         )
         self._capabilities: frozenset[str] = frozenset()

@@ -126,7 +126,7 @@ class MachineWindow:
     ip: str = ""
     window: Unavailability
 
-    def is_of(self, hostname: str, address: str) -> bool:
+    def matches_agent(self, hostname: str, address: str) -> bool:
         """Return whether the agent with this host name and address runs on this machine.
 
         Host names are compared case-insensitively, as in Mesos.
@@ -136,7 +136,7 @@ class MachineWindow:
         return bool(self.hostname or self.ip) and name_matches and address_matches
 
 
-class ScheduleReading:
+class ScheduleParser:
     """Parses the body of `/maintenance/schedule`.  Call `feed`, and then `result`.
 
     Both raise KeyError, TypeError or ValueError if the body is not a schedule.

@@ -12,20 +12,20 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from etcdmesos.mesos.json_text import JsonPieces, Path
+from etcdmesos.mesos.json_text import JsonStreamParser, Path
 from etcdmesos.mesos.master_state import is_connected
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import (
     Json,
     PortRange,
     Resource,
-    is_offered,
+    role_can_use,
     subtract_scalars,
     volume_id,
 )
 
 
-class OffersReading:
+class OffersParser:
     """Reads `/slaves`.  Each connected agent becomes an offer of all that is free for `role`.
 
     Resources that are only offered to a framework count as free.
@@ -33,7 +33,7 @@ class OffersReading:
 
     def __init__(self, role: str) -> None:
         self._role = role
-        self._pieces = JsonPieces(
+        self._pieces = JsonStreamParser(
             opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
         )
         self._offers: list[Offer] = []
@@ -85,7 +85,7 @@ def _free_resources(agent: Json, role: str) -> tuple[Resource, ...]:
     """Return the agent's unused resources that are unreserved, or reserved for use by `role`."""
     resources = _parse_resources(agent["unreserved_resources_full"])
     for owner, reserved in agent["reserved_resources_full"].items():
-        if is_offered(role, owner):
+        if role_can_use(role, owner):
             resources += _parse_resources(reserved)
     used = _parse_resources(agent["used_resources_full"])
     used_ports = [span for resource in used if resource.name == "ports" for span in resource.ranges]
@@ -134,7 +134,7 @@ class MasterPolicy:
         return bool(self.region) and agent.region not in ("", self.region)
 
 
-class PolicyReading:
+class PolicyParser:
     """Parses the body of a master's `/flags`."""
 
     def __init__(self) -> None:

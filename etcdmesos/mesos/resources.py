@@ -26,7 +26,7 @@ class PortRange:
 
 
 def _is_plain(resource: Resource) -> bool:
-    """Return whether any task may use `resource`.  See `Resource.plain`."""
+    """Return whether any task may use `resource`.  See `Resource.usable`."""
     tags = resource.tags
     if "revocable" in tags or "disk" in tags:
         return False
@@ -51,7 +51,7 @@ class Resource:
     amount: float = 0.0
     ranges: tuple[PortRange, ...] = ()
     tags: Json
-    plain: bool = field(default=Factory(_is_plain, takes_self=True), repr=False)
+    usable: bool = field(default=Factory(_is_plain, takes_self=True), repr=False)
     """Whether any of our tasks may use it.  This is False for volumes, separate disks, revocable
     resources, and resources that are reserved for a member."""
 
@@ -80,13 +80,13 @@ class Resource:
         }
 
 
-def total(resources: Iterable[Resource], name: str) -> float:
+def scalar_total(resources: Iterable[Resource], name: str) -> float:
     """Return the sum of the scalars called `name` that any task may use, across all roles."""
-    return sum(r.amount for r in resources if r.name == name and r.plain)
+    return sum(r.amount for r in resources if r.name == name and r.usable)
 
 
 @frozen
-class Sums:
+class ResourceTotals:
     """The totals of the resources that any task may use.
 
     Scalars are in thousandths, which is the precision of Mesos.  `ports` is a count that excludes
@@ -99,18 +99,20 @@ class Sums:
     ports: int = 0
 
 
-def sums(resources: Iterable[Resource]) -> Sums:
+def resource_totals(resources: Iterable[Resource]) -> ResourceTotals:
     """Return the totals of the resources that any task may use, across all roles."""
     thousandths = {"cpus": 0, "mem": 0, "disk": 0}
     ranges: list[PortRange] = []
     for resource in resources:
-        if not resource.plain:
+        if not resource.usable:
             continue
         if resource.name in thousandths:
             thousandths[resource.name] += round(resource.amount * 1000)
         elif resource.name == "ports":
             ranges += resource.ranges
-    return Sums(thousandths["cpus"], thousandths["mem"], thousandths["disk"], _count_ports(ranges))
+    return ResourceTotals(
+        thousandths["cpus"], thousandths["mem"], thousandths["disk"], _count_ports(ranges)
+    )
 
 
 def _count_ports(ranges: list[PortRange]) -> int:
@@ -129,7 +131,7 @@ def _begin(span: PortRange) -> int:
 
 def port_ranges(resources: Iterable[Resource]) -> tuple[PortRange, ...]:
     """Return the sorted port ranges that any task may use.  They may have gaps, and mix roles."""
-    ranges = [span for r in resources if r.name == "ports" and r.plain for span in r.ranges]
+    ranges = [span for r in resources if r.name == "ports" and r.usable for span in r.ranges]
     return tuple(sorted(ranges, key=lambda span: (span.begin, span.end)))
 
 
@@ -177,7 +179,7 @@ def take_scalar(resources: Iterable[Resource], name: str, amount: float) -> tupl
     """
     missing = amount
     taken: list[Resource] = []
-    candidates = [r for r in resources if r.name == name and r.plain and r.amount > 0]
+    candidates = [r for r in resources if r.name == name and r.usable and r.amount > 0]
     for resource in sorted(candidates, key=lambda r: r.tags.get("role", "*") == "*"):
         if missing <= 0:
             break
@@ -198,7 +200,7 @@ def take_ports(resources: Iterable[Resource], ports: Iterable[int]) -> tuple[Res
     taken: list[Resource] = []
     wanted = sorted(set(ports))
     for resource in resources:
-        if resource.name != "ports" or not resource.plain:
+        if resource.name != "ports" or not resource.usable:
             continue
         offered = [p for p in wanted if any(r.begin <= p <= r.end for r in resource.ranges)]
         if offered:
@@ -229,7 +231,7 @@ def subtract_scalars(
 # of the role, so its labels name the member that owns it, and no other member uses it.  The JSON is
 # in the format for frameworks without the RESERVATION_REFINEMENT capability.
 
-PREFIX = MEMBER_LABEL.removesuffix("member")
+LABEL_PREFIX = MEMBER_LABEL.removesuffix("member")
 CONTAINER_PATH = "volume"
 """The path at which a volume is mounted, relative to the sandbox."""
 
@@ -250,10 +252,12 @@ class Claim:
     def to_json(self) -> dict[str, Any]:
         """Return the claim as the labels of a reservation."""
         values = {"framework": self.framework_id, "cluster": self.cluster, "member": self.member}
-        return {"labels": [{"key": PREFIX + key, "value": value} for key, value in values.items()]}
+        return {
+            "labels": [{"key": LABEL_PREFIX + key, "value": value} for key, value in values.items()]
+        }
 
 
-def is_offered(role: str, reserved_for: str) -> bool:
+def role_can_use(role: str, reserved_for: str) -> bool:
     """Return whether Mesos offers resources that are reserved for `reserved_for` to `role`.
 
     It does so if `role` is the same role, or a descendant of it.
@@ -264,7 +268,7 @@ def is_offered(role: str, reserved_for: str) -> bool:
 def claim_of(resource: Resource) -> Claim | None:
     """Return the claim of the member for which `resource` is reserved, or None."""
     labels = resource.tags.get("reservation", {}).get("labels", {}).get("labels", [])
-    values = {label["key"].removeprefix(PREFIX): label.get("value", "") for label in labels}
+    values = {label["key"].removeprefix(LABEL_PREFIX): label.get("value", "") for label in labels}
     if not {"framework", "cluster", "member"} <= values.keys():
         return None
     return Claim(
@@ -272,7 +276,7 @@ def claim_of(resource: Resource) -> Claim | None:
     )
 
 
-def reserved(
+def as_reserved(
     resources: Iterable[Resource], claim: Claim, role: str, principal: str
 ) -> tuple[Resource, ...]:
     """Return `resources` as reserved for `claim`.  Those that already have a role are unchanged."""
@@ -302,7 +306,7 @@ def as_volume(disk: Resource, claim: Claim, principal: str) -> Resource:
     return evolve(disk, tags={**disk.tags, "disk": {**disk.tags.get("disk", {}), **volume}})
 
 
-def mounted(volume: Resource) -> Resource:
+def with_mount_point(volume: Resource) -> Resource:
     """Return an existing `volume` with its mount point set to CONTAINER_PATH."""
     disk = volume.tags["disk"]
     mount = {**disk.get("volume", {}), "container_path": CONTAINER_PATH}
@@ -316,7 +320,7 @@ def without_volume(volume: Resource) -> Resource:
     return evolve(volume, tags={**other_tags, "disk": disk} if disk else other_tags)
 
 
-def released(resource: Resource) -> Resource:
+def as_unreserved(resource: Resource) -> Resource:
     """Return a member's volume or reservation as it is offered once destroyed and unreserved."""
     tags = (without_volume(resource) if volume_id(resource) else resource).tags
     unreserved_tags = {
@@ -328,7 +332,7 @@ def released(resource: Resource) -> Resource:
     )
 
 
-def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
+def merge_scalars(resources: Iterable[Resource]) -> tuple[Resource, ...]:
     """Return `resources` with scalars of the same name and tags added up, as Mesos offers them."""
     result: list[Resource] = []
     for resource in resources:
@@ -350,18 +354,18 @@ def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
     return tuple(result)
 
 
-def claimed(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:
+def claimed_resources(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:
     """Return the resources that are reserved for `claim`, including its volume."""
     return tuple(resource for resource in resources if claim_of(resource) == claim)
 
 
-def opened(resources: Iterable[Resource], claim: Claim | None) -> tuple[Resource, ...]:
-    """Return `resources` with the reservations of `claim` marked as usable (`plain`).
+def with_claim_usable(resources: Iterable[Resource], claim: Claim | None) -> tuple[Resource, ...]:
+    """Return `resources` with the reservations of `claim` marked as usable (`usable`).
 
     Volumes and separate disks are unchanged.
     """
     return tuple(
-        evolve(resource, plain=True)
+        evolve(resource, usable=True)
         if not resource.tags.get("disk") and claim_of(resource) == claim
         else resource
         for resource in resources

@@ -11,7 +11,7 @@ from attrs import field, frozen
 
 from etcdmesos.mesos.containers import Container
 from etcdmesos.mesos.resources import Json, Resource
-from etcdmesos.untrusted_text import cut
+from etcdmesos.untrusted_text import truncate_text
 
 
 @frozen(kw_only=True)
@@ -186,7 +186,7 @@ DEAD = (
 )
 """In these states, Mesos considers the task terminated."""
 
-HEARSAY = (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
+PRESUMED_GONE = (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
 """The master may report these DEAD states although no exit was observed: the agent does not know
 the task, or an operator marked the agent as gone.  The agent may only be cut off from the master,
 with the task still running."""
@@ -256,26 +256,26 @@ class TaskStatus:
     agent_id: str = ""
     executor_id: str = ""
     source: str = ""
-    reason: str = field(default="", converter=cut)
-    message: str = field(default="", converter=cut)
+    reason: str = field(default="", converter=truncate_text)
+    message: str = field(default="", converter=truncate_text)
     uuid: str = ""
     healthy: bool | None = None
     """The health that the executor reports, or None if it reports none."""
     data: str = field(default="", converter=_drop_if_too_long)
     """The base64 data that the executor attached, or "" if it is too long to be ours."""
-    last_words: str = field(default="", converter=cut)
+    last_words: str = field(default="", converter=truncate_text)
     """An explanation that Mesos did not provide: the end of the executor's stderr, why that could
     not be read, or the problem that the executor last reported."""
-    network: str = field(default="", converter=cut)
+    network: str = field(default="", converter=truncate_text)
     """The CNI network that the agent put the container on; "" for the agent's own network."""
     confirmed: bool = False
-    """Whether a `hearsay` status is confirmed, because the member does not respond either."""
+    """Whether a `presumed_gone` status is confirmed, because the member does not respond either."""
     dead: bool = field(init=False, eq=False, repr=False)
     """True when this status proves that the task does not run and never will."""
 
     @dead.default
     def _proves_dead(self) -> bool:
-        return self.over and (self.confirmed or not self.hearsay)
+        return self.terminal and (self.confirmed or not self.presumed_gone)
 
     @classmethod
     def from_json(cls, data: Json) -> TaskStatus:
@@ -295,22 +295,22 @@ class TaskStatus:
         )
 
     @property
-    def over(self) -> bool:
+    def terminal(self) -> bool:
         """Return whether Mesos considers the task terminated.  Only `dead` proves that it is."""
         return self.state in DEAD or self.state in REFUSED
 
     @property
-    def hearsay(self) -> bool:
+    def presumed_gone(self) -> bool:
         """Return whether only the master reports the task as gone, not its agent or executor."""
-        return self.state in HEARSAY and not self.uuid
+        return self.state in PRESUMED_GONE and not self.uuid
 
     @property
-    def out_of_reach(self) -> bool:
+    def unreachable(self) -> bool:
         """Return whether Mesos has lost contact with the task, which may still be running."""
-        return self.state in MAY_RUN or (self.hearsay and not self.confirmed)
+        return self.state in MAY_RUN or (self.presumed_gone and not self.confirmed)
 
     @property
-    def silent_end(self) -> bool:
+    def failure_reported_by_agent(self) -> bool:
         """Return whether the task's failure was reported by its agent, and not by its executor."""
         return self.state is TaskState.FAILED and self.source in ("SOURCE_AGENT", "SOURCE_SLAVE")
 
@@ -330,7 +330,7 @@ class TaskStatus:
         return "; ".join(filter(None, (with_remedies, self.last_words, self._network_problem)))
 
     @property
-    def complaint(self) -> str:
+    def health_problem(self) -> str:
         """Return the problem with a running member, or "" if there is none.
 
         That is the executor's reason for reporting it as unhealthy, or an unsupported network.

@@ -83,7 +83,7 @@ class MemberSpec:
     executor detects it; the scheduler never sets it."""
 
     @property
-    def own_host(self) -> str:
+    def listen_host(self) -> str:
         """Return the address on which etcd listens."""
         return self.listens_on or self.host
 
@@ -100,7 +100,7 @@ class MemberSpec:
     def client_url(self) -> str:
         """Return the URL at which the executor reaches its own etcd."""
         scheme = "https" if self.secure else "http"
-        return f"{scheme}://{self.own_host}:{self.client_port}"
+        return f"{scheme}://{self.listen_host}:{self.client_port}"
 
     @property
     def advertised_url(self) -> str:
@@ -170,7 +170,7 @@ class Down(enum.StrEnum):
 
 
 @lru_cache(maxsize=64)  # every step reads each member's last update
-def said_with(update: str) -> Mapping[str, str]:
+def parse_update_data(update: str) -> Mapping[str, str]:
     """Return the strings that an executor attached to a status update.
 
     `update` is the update's data as Mesos delivers it: a JSON object in base64.  It is not trusted,
@@ -185,7 +185,7 @@ def said_with(update: str) -> Mapping[str, str]:
     return {key: value for key, value in data.items() if isinstance(value, str)}
 
 
-def of_a_drain(grace_seconds: float | None, task_grace_seconds: float) -> bool:
+def is_drain_kill(grace_seconds: float | None, task_grace_seconds: float) -> bool:
     """Return whether a KILL with this grace period comes from DRAIN_AGENT, not from the scheduler.
 
     A draining agent sends KILL to all executors at once, and does not enforce it.  That KILL has no

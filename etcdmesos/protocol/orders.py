@@ -22,10 +22,10 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.etcd.raft_log import LogPosition, Tail, committed_revision
 from etcdmesos.protocol.member_spec import Down
-from etcdmesos.statemachine.plain_values import plain, structured
-from etcdmesos.untrusted_text import cut
+from etcdmesos.statemachine.plain_values import from_json_data, to_json_data
+from etcdmesos.untrusted_text import truncate_text
 
-COPIED = 10 * 1024 * 1024
+COPY_BYTES_PER_SECOND = 10 * 1024 * 1024
 """The lowest expected speed of disks and networks, in bytes per second.  The scheduler and the
 executor use it to extend their timeouts for a large database."""
 
@@ -139,7 +139,7 @@ class Tool:
         return f"{self.name} {self.sha256} {self.url}"
 
     @classmethod
-    def of(cls, text: str) -> Tool | None:
+    def parse(cls, text: str) -> Tool | None:
         """Parse the result of `str(tool)`.  Return None if `text` has another format."""
         parts = text.split()
         return cls(name=parts[0], sha256=parts[1], url=parts[2]) if len(parts) == 3 else None
@@ -221,7 +221,7 @@ class LogReport:
     """The answer to CheckLog or CheckV2Store."""
 
     task_id: str
-    obstacle: str = field(default="", converter=cut)
+    obstacle: str = field(default="", converter=truncate_text)
     """Why the newer etcd could not start on this data, in one line.  Empty if it could."""
 
 
@@ -258,7 +258,7 @@ class CopyReport:
     """The sandbox's path on the agent."""
     down: str = ""
     """A value of `Down`; "" if etcd runs, is held, or is expected to start."""
-    reason: str = field(default="", converter=cut)
+    reason: str = field(default="", converter=truncate_text)
     """Why etcd is down, in one line."""
     members: tuple[ListedMember, ...] = ()
     """The member list in the database file, if it was requested."""
@@ -400,7 +400,7 @@ class BackupReport:
     term: int = 0
     tags: tuple[str, ...] = ()
     """The tag that the target returned for each part."""
-    reason: str = field(default="", converter=cut)
+    reason: str = field(default="", converter=truncate_text)
     """Why the upload failed, in one line."""
 
 
@@ -445,7 +445,7 @@ class SavedSnapshot:
         """Return the snapshot's newest revision that is known to be committed."""
         return committed_revision(self.revision, self.tail)
 
-    def reaches(self, index: int) -> bool:
+    def covers_index(self, index: int) -> bool:
         """Return whether the snapshot contains the log up to `index`.
 
         A snapshot whose index is unknown is accepted, because there may be no other.
@@ -479,7 +479,7 @@ class Report:
     """`snapshot` plus revisions of the change log, if that was written in this generation."""
     failed: str = ""
     """The type of the last command that failed in this generation, such as `seed`, or empty."""
-    reason: str = field(default="", converter=cut)
+    reason: str = field(default="", converter=truncate_text)
     """Why that command failed, in one line."""
     kept: tuple[str, ...] = ()
     """The data directories and snapshots that reseeds left, relative to the sandbox, oldest
@@ -502,7 +502,7 @@ class Report:
     @property
     def complete_snapshot(self) -> SavedSnapshot | None:
         """Return the member's snapshot if it contains the whole log, and otherwise None."""
-        if self.snapshot is not None and self.snapshot.reaches(self.position.last_index):
+        if self.snapshot is not None and self.snapshot.covers_index(self.position.last_index):
             return self.snapshot
         return None
 
@@ -511,7 +511,7 @@ Message = (
     Order | Report | BackupReport | LogReport | CopyReport | CertificateRequest | CertificateReport
 )
 
-KINDS: Mapping[str, type[Message]] = {
+MESSAGE_TYPES: Mapping[str, type[Message]] = {
     "snapshot": TakeSnapshot,
     "hold": Hold,
     "measure": MeasureCopy,
@@ -537,10 +537,10 @@ KINDS: Mapping[str, type[Message]] = {
 }
 """The message class for each value of the JSON field `type`."""
 
-_TYPE_NAMES = {kind: name for name, kind in KINDS.items()}
+_TYPE_NAMES = {kind: name for name, kind in MESSAGE_TYPES.items()}
 
 
-def name_of(kind: type[Order]) -> str:
+def command_type_name(kind: type[Order]) -> str:
     """Return the name of a command class in the JSON field `type` and in `Report.failed`."""
     return _TYPE_NAMES[kind]
 
@@ -560,7 +560,7 @@ _LEFT_OUT_WHILE_EMPTY = (
 
 def encode(message: Message) -> bytes:
     """Serialize `message` as JSON for a framework message."""
-    body = {"type": _TYPE_NAMES[type(message)], **_omit_empty_newer_fields(plain(message))}
+    body = {"type": _TYPE_NAMES[type(message)], **_omit_empty_newer_fields(to_json_data(message))}
     return json.dumps(body, sort_keys=True).encode()
 
 
@@ -577,7 +577,7 @@ def decode(data: bytes) -> Message:
     """Parse a framework message.  Raises BadMessage if it is invalid."""
     try:
         body: dict[str, Any] = json.loads(data)
-        message: Message = structured(KINDS[body.pop("type")], body)
+        message: Message = from_json_data(MESSAGE_TYPES[body.pop("type")], body)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         detail = str(error) if isinstance(error, ValueError) else repr(error)
         raise BadMessage(f"invalid message: {' '.join(detail.split())}") from error

@@ -18,12 +18,12 @@ from etcdmesos.proxy.model import Context, Model, RunningFront, Settings
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.released_names import CHART_FUNCTIONS
 from etcdmesos.statemachine import controller
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 
 
-def take_cluster(context: Context, event: proxy.ClusterFound) -> Context:
+def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context:
     """Store the cluster that a lookup has found.
 
     A front that syncs the member list learns of the change itself, and so needs no restart.
@@ -36,8 +36,8 @@ def take_cluster(context: Context, event: proxy.ClusterFound) -> Context:
     return _with_cluster(context, cluster).update(
         advice=event.advice,
         found_at=context.now,
-        why="",
-        before=frozenset(),
+        lookup_failure="",
+        earlier_lookup_failures=frozenset(),
         running=running,
         by_scheme=context.model.by_scheme and not uses_tls,
     )
@@ -70,22 +70,26 @@ def _front_has_followed(settings: Settings, running: RunningFront, cluster: Clus
 
 def _front_syncs_members(settings: Settings, running: RunningFront) -> bool:
     """Return whether the running front updates its endpoints from etcd's member list."""
-    follows = settings.front.follows and running.kind is settings.front.kind
+    follows = settings.front.syncs_members and running.kind is settings.front.kind
     return follows and running.cluster.as_listed and not running.omitted
 
 
-def note_not_found(
+def handle_cluster_not_found(
     context: Context, event: proxy.ClusterNotFound | CommandFailed[proxy.FindCluster]
 ) -> Context:
     """Store why the lookup failed.  The last cluster found may still be current."""
     model = context.model
-    context = context.update(before=model.before | {model.why})
+    context = context.update(
+        earlier_lookup_failures=model.earlier_lookup_failures | {model.lookup_failure}
+    )
     if isinstance(event, CommandFailed):
-        return context.update(why=event.reason)
-    return _with_cluster(context, None if event.outdated else model.cluster).update(why=event.why)
+        return context.update(lookup_failure=event.reason)
+    return _with_cluster(context, None if event.outdated else model.cluster).update(
+        lookup_failure=event.why
+    )
 
 
-def note_failure(
+def handle_front_failure(
     context: Context, event: proxy.FrontExited | CommandFailed[proxy.StartFront]
 ) -> Context:
     """Handle a front that exited unexpectedly or failed to start, and delay the next start.
@@ -95,23 +99,23 @@ def note_failure(
     model = context.model
     settings = model.settings
     assert model.running is not None
-    was_stable = context.now - model.running.since >= settings.settled
+    was_stable = context.now - model.running.since >= settings.stable_after
     failures = 0 if was_stable else model.failures + 1
-    delay = doubling(settings.restart_first, settings.max_restart_delay, failures)
+    delay = exponential_backoff(settings.first_restart_delay, settings.max_restart_delay, failures)
     if isinstance(event, proxy.FrontExited):
         failure = f"exited with status {event.wait_status}: {event.said}"
     else:
         failure = f"cannot be started: {event.reason}"
     context = context.update(failures=failures, start_at=context.now + delay)
-    return note_end(context.update(remark=f"the front {failure}"))
+    return handle_front_stopped(context.update(log_message=f"the front {failure}"))
 
 
-def note_end(context: Context) -> Context:
+def handle_front_stopped(context: Context) -> Context:
     """Record that no front is running."""
     return context.update(running=None)
 
 
-def note_check(
+def handle_front_checked(
     context: Context, event: proxy.FrontChecked | CommandFailed[proxy.CheckFront]
 ) -> Context:
     """Count the health checks that the front fails in a row while the cluster responds."""
@@ -122,14 +126,14 @@ def note_check(
         return context
     # A failure counts only if the cluster was found since the previous check.
     failed_checks = running.failed_checks + (model.found_at > running.checked_at)
-    if getattr(event, "well", False) or model.why:
+    if getattr(event, "well", False) or model.lookup_failure:
         failed_checks = 0  # a missing cluster is not the front's fault
     return context.update(
         running=evolve(running, checked_at=context.now, failed_checks=failed_checks)
     )
 
 
-def note_member(
+def handle_member_checked(
     context: Context, event: proxy.MemberChecked | CommandFailed[proxy.CheckMember]
 ) -> Context:
     """Store the result of a member's check."""
@@ -149,19 +153,19 @@ def note_member(
     return context.update(checks={**model.checks, endpoint: health})
 
 
-def note_routes(context: Context, event: proxy.RoutesSet) -> Context:
+def handle_routes_set(context: Context, event: proxy.RoutesSet) -> Context:
     """Store the routes that are in effect."""
     return context.update(routes=event.routes)
 
 
-def note_signal(context: Context, event: proxy.StopAsked) -> Context:
+def handle_stop_asked(context: Context, event: proxy.StopAsked) -> Context:
     """Store the first signal, which is forwarded to the front."""
-    return context.update(ending=context.model.ending or event.signal)
+    return context.update(exit_signal=context.model.exit_signal or event.signal)
 
 
-def ending(context: Context) -> bool:
+def exit_requested(context: Context) -> bool:
     """Return whether the proxy was asked to exit."""
-    return context.model.ending != 0
+    return context.model.exit_signal != 0
 
 
 def is_tcp_front(context: Context) -> bool:
@@ -169,14 +173,14 @@ def is_tcp_front(context: Context) -> bool:
     return context.model.settings.front.kind is proxy.FrontKind.TCP
 
 
-def may_start(context: Context) -> bool:
+def may_start_front(context: Context) -> bool:
     """Return whether the current cluster is known, and the front's restart delay has passed."""
     return context.model.cluster is not None and context.now >= context.model.start_at
 
 
-def out_of_place(context: Context) -> bool:
+def front_must_stop(context: Context) -> bool:
     """Return whether the front must be stopped, either to exit or to restart it."""
-    return ending(context) or bool(_restart_reason(context.model))
+    return exit_requested(context) or bool(_restart_reason(context.model))
 
 
 def _restart_reason(model: Model) -> str:
@@ -186,7 +190,7 @@ def _restart_reason(model: Model) -> str:
     settings = model.settings
     assert running is not None
     if cluster is None:
-        return f"stopping the front: {model.why}"
+        return f"stopping the front: {model.lookup_failure}"
     if cluster.cluster_id != running.cluster.cluster_id:
         return f"the cluster was replaced by {cluster.cluster_id}"
     if set(cluster.endpoints) != set(running.cluster.endpoints):
@@ -252,9 +256,9 @@ def start_front(context: Context) -> Context:
     )
     arguments = front.arguments(used_members, by_scheme=model.by_scheme)
     context = context.update(running=running, runs=run)
-    return context.update(remark=f"starting the front for {', '.join(used_members.endpoints)}").ask(
-        proxy.StartFront(run=run, arguments=arguments)
-    )
+    return context.update(
+        log_message=f"starting the front for {', '.join(used_members.endpoints)}"
+    ).ask(proxy.StartFront(run=run, arguments=arguments))
 
 
 def stop_front(context: Context) -> Context:
@@ -267,21 +271,23 @@ def stop_front(context: Context) -> Context:
     if _front_is_unhealthy(model):
         context = context.update(by_scheme=not model.by_scheme)
     kill_at = context.now + model.settings.grace
-    remark = "" if model.ending else _restart_reason(model)
-    stop_signal = model.ending or signal.SIGTERM
-    return context.update(kill_at=kill_at, remark=remark).ask(
+    remark = "" if model.exit_signal else _restart_reason(model)
+    stop_signal = model.exit_signal or signal.SIGTERM
+    return context.update(kill_at=kill_at, log_message=remark).ask(
         proxy.SignalFront(run=model.runs, signal=stop_signal)
     )
 
 
-def look(context: Context) -> Context:
+def find_cluster(context: Context) -> Context:
     """Look up the cluster periodically, and more often while it cannot be found."""
     settings = context.model.settings
-    interval = settings.look_again if context.model.why else settings.look_every
-    return context if ending(context) else context.ask(proxy.FindCluster(), every=interval)
+    interval = (
+        settings.lookup_retry_interval if context.model.lookup_failure else settings.lookup_interval
+    )
+    return context if exit_requested(context) else context.ask(proxy.FindCluster(), every=interval)
 
 
-def await_start(context: Context) -> Context:
+def await_restart_delay(context: Context) -> Context:
     """Wake up when the front's restart delay has passed, if the cluster is known."""
     return context if context.model.cluster is None else context.wake_by(context.model.start_at)
 
@@ -291,7 +297,7 @@ def check_front(context: Context) -> Context:
     model = context.model
     running = model.running
     assert running is not None
-    due_at = running.checked_at + model.settings.check_every
+    due_at = running.checked_at + model.settings.front_check_interval
     if context.now < due_at:
         return context.wake_by(due_at)
     has_users = model.cluster is not None and model.cluster.has_users
@@ -303,7 +309,7 @@ def check_members(context: Context) -> Context:
     model = context.model
     settings = model.settings
     urgent = routing.has_unconfirmed_failure(model.checks)
-    interval = settings.member_check_again if urgent else settings.member_check_every
+    interval = settings.member_recheck_interval if urgent else settings.member_check_interval
     checks = (
         proxy.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster)
     )
@@ -328,7 +334,7 @@ def kill_front(context: Context) -> Context:
     return context.ask(kill, every=model.settings.grace)
 
 
-def leave(context: Context) -> Context:
+def exit_proxy(context: Context) -> Context:
     """Exit, now that the front has stopped."""
     return context.emit(Exit(status=0))
 
@@ -341,6 +347,6 @@ class Controller(controller.Controller[Context, Model, None]):
     def __init__(self) -> None:
         super().__init__(read("proxy"), functions={**vars(proxy), **globals()})
 
-    def _begin(self, model: Model, event: Event, now: float) -> Context:
+    def _create_context(self, model: Model, event: Event, now: float) -> Context:
         """Begin a step, and clear the log message of the previous one."""
-        return super()._begin(model, event, now).update(remark="")
+        return super()._create_context(model, event, now).update(log_message="")

@@ -9,7 +9,7 @@ import enum
 
 from attrs import field, frozen
 
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.locator.choice import Advice, Cluster
 from etcdmesos.proxy.routing import Checks, Condition, Endpoint, Routes
 from etcdmesos.statemachine.context import Stateful, StepContext
@@ -37,7 +37,7 @@ class Front:
     """The configuration of the front: its kind, its address and its options."""
 
     kind: FrontKind
-    follows: bool
+    syncs_members: bool
     """Whether the front keeps reading etcd's member list, and needs no restart when members
     move."""
     listen: str
@@ -46,7 +46,7 @@ class Front:
     """The host:port at which clients reach the front."""
     options: tuple[str, ...] = ()
     """Extra options for grpc-proxy, which enable TLS and the detection of vanished members."""
-    with_users: FrontKind | None = None
+    kind_with_auth: FrontKind | None = None
     """The kind of front to use instead if etcd's authentication is enabled."""
 
     def kind_for(self, cluster: Cluster) -> FrontKind:
@@ -55,7 +55,7 @@ class Front:
             # The v2 proxy always uses the addresses that the members advertise.  A loopback address
             # would make it connect to this machine, or even to itself.
             return FrontKind.GATEWAY
-        return (self.with_users or self.kind) if cluster.has_users else self.kind
+        return (self.kind_with_auth or self.kind) if cluster.has_users else self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
         """Return the arguments that start etcd as a front for `cluster`.
@@ -77,7 +77,7 @@ class Front:
                     f"--max-send-bytes={GRPC_MAX_MESSAGE_BYTES}",
                     *self.options,
                 )
-                follows = self.follows and cluster.as_listed
+                follows = self.syncs_members and cluster.as_listed
                 return (*arguments, f"{AUTO_SYNC}=1s") if follows else arguments
             case FrontKind.GATEWAY:
                 listen = f"--listen-addr={self.listen}"
@@ -110,7 +110,7 @@ AUTO_SYNC = "--endpoints-auto-sync-interval"
 """If `etcd grpc-proxy start` has this option, it can follow changes of the member list."""
 
 
-def proves_well(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -> bool:
+def front_is_healthy(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -> bool:
     """Return whether this response to GET /health shows that the front works.
 
     A status other than 200 does not always mean that the front is broken:
@@ -123,7 +123,7 @@ def proves_well(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -
     """
     forwarded = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
     has_reason = b'"reason"' in body
-    access_denied = lacks_access(body.decode(errors="replace"))
+    access_denied = is_access_denied(body.decode(errors="replace"))
     return status == 200 or forwarded or (has_users and (access_denied or not has_reason))
 
 
@@ -137,24 +137,24 @@ class Settings:
     """The proxy's settings.  Times are in seconds."""
 
     front: Front
-    look_every: float = 2.0
+    lookup_interval: float = 2.0
     """The interval between cluster lookups.  Each costs the scheduler and one member a request."""
-    look_again: float = 0.5
+    lookup_retry_interval: float = 0.5
     """The interval after a failed lookup.  It is shorter, as a new cluster may appear soon."""
-    check_every: float = 2.0
+    front_check_interval: float = 2.0
     """The interval between health checks through the front."""
-    member_check_every: float = 1.0
-    member_check_again: float = 0.2
+    member_check_interval: float = 1.0
+    member_recheck_interval: float = 0.2
     """The delay between two checks of a member, and the delay while any member is in doubt."""
     max_failed_checks: int = 3
     """The front is restarted after failing this many checks in a row while the cluster responds."""
     grace: float = 3.0
     """A front that has not exited this long after a signal is killed."""
-    restart_first: float = 0.5
+    first_restart_delay: float = 0.5
     """The initial delay before a front that exited unexpectedly is restarted."""
     max_restart_delay: float = 15.0
     """The restart delay doubles up to this limit."""
-    settled: float = 60.0
+    stable_after: float = 60.0
     """A front that has run this long counts as stable, which resets the restart delay."""
 
 
@@ -187,10 +187,10 @@ class Model(Stateful):
     cluster: Cluster | None = None
     """The last cluster that was found, or None if there is none that may be used."""
     found_at: float = float("-inf")
-    why: str = "looking for the cluster"
+    lookup_failure: str = "looking for the cluster"
     """One sentence on why the cluster is not found, or "" if the last lookup succeeded."""
-    before: frozenset[str] = frozenset()
-    """The earlier values of `why` since the cluster was last found, so that each is logged once."""
+    earlier_lookup_failures: frozenset[str] = frozenset()
+    """The earlier values of `lookup_failure` since the cluster was last found, so that each is logged once."""
     advice: Advice = field(factory=Advice)
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""
@@ -200,7 +200,7 @@ class Model(Stateful):
     runs: int = 0
     """How many fronts were started."""
     failures: int = 0
-    """The number of fronts in a row that failed before they had run for `Settings.settled`."""
+    """The number of fronts in a row that failed before they had run for `Settings.stable_after`."""
     start_at: float = 0.0
     """The earliest time at which the next front may start."""
     by_scheme: bool = False
@@ -208,9 +208,9 @@ class Model(Stateful):
     because members with http:// URLs also accept TLS while TLS is being turned on or off."""
     kill_at: float = 0.0
     """The time at which a front that was signalled to stop is killed."""
-    ending: int = 0
+    exit_signal: int = 0
     """The signal that asked the proxy to exit, or 0."""
-    remark: str = ""
+    log_message: str = ""
     """The log message about the last step, or "" if there is nothing to log."""
 
 

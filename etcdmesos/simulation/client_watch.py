@@ -112,4 +112,4 @@ class ClientWatch:
 def _knows_members(model: Model) -> bool:
     """A member of a new cluster is probed only once it has served, or Mesos has reported on it."""
     known = (m.step is Step.VOTER or statuses(model, m) for m in voters(model.record))
-    return model.in_charge and model.record.served and all(known)
+    return model.may_change_record and model.record.served and all(known)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from etcdmesos.backups.changes import Segment
-from etcdmesos.backups.manifest import LOG, Manifest, origin_in, origin_of
+from etcdmesos.backups.manifest import LOG_SUFFIX, Manifest, origin_in, origin_of
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
 from etcdmesos.backups.suspect import SuspectLog
@@ -150,7 +150,7 @@ class LogWatch:
 
     def segment_stored(self, filed: Filed) -> None:
         """A complete segment has arrived."""
-        backup, segment = filed.folder.removesuffix(LOG), filed.segment
+        backup, segment = filed.folder.removesuffix(LOG_SUFFIX), filed.segment
         manifest = next((one for one in self._storage.manifests() if one.name == backup), None)
         history, written = self._history[segment.cluster_id], keys_in(segment.revisions)
         self._arrived.append(segment)
@@ -194,7 +194,7 @@ class LogWatch:
 
     def _readable(self) -> list[Segment]:
         """The undamaged segments beside backups that count and are whole."""
-        folders = {one.name + LOG for one in self._storage.sound_ones()}
+        folders = {one.name + LOG_SUFFIX for one in self._storage.sound_ones()}
         sound = (one.segment for one in self._storage.segments.sound() if one.folder in folders)
         return [segment for segment in sound if not self._skipped(segment)]
 

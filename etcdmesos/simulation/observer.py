@@ -157,7 +157,7 @@ class Observer:
             view.served = True
         if before.phase != step.model.phase:
             self._world.say(f"executor {task_id}", f"{before.phase} -> {step.model.phase}")
-        if step.model.ending and not before.ending:
+        if step.model.final_status and not before.final_status:
             if isinstance(event, KillAsked):
                 self._world.see(f.EndedByKill(executor=task_id))
             elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
@@ -299,7 +299,7 @@ class Observer:
         """Of the cluster that it is in.  Somebody else gave members outside another one."""
         record = self._world.books.durable
         if record is not None and self._outside(process):
-            return record.token_of(max(record.generation, 1))
+            return record.cluster_token_for(max(record.generation, 1))
         return self._tokens.setdefault(process.cluster_id, process.options.token)
 
     def acknowledged(self, key: str, revision: int) -> None:
@@ -480,7 +480,9 @@ class Observer:
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
         """What the leader of the recorded cluster, if it has a quorum, has applied."""
         books = self._world.books
-        token = record.token_of(books.first_generation(record.generation)) if record else ""
+        token = (
+            record.cluster_token_for(books.first_generation(record.generation)) if record else ""
+        )
         leaders = [
             p
             for p in self._world.etcd.processes
@@ -497,7 +499,7 @@ class Observer:
         for executor in self._world.mesos.executors():
             for task_id, task in executor.launched.items():
                 running = self._world.executors.with_task(task_id)
-                said = running.core.model.said[0] if running is not None else ""
+                said = running.core.model.last_reported_status[0] if running is not None else ""
                 if said and task.state.value != said:
                     found.append(f"{task_id} ({said}, the agent has {task.state.value})")
         return tuple(found)

@@ -12,10 +12,10 @@ from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cluster.placement.places import choose
+from etcdmesos.cluster.placement.places import choose_placements
 from etcdmesos.cluster.queries.versions import backup_version_blocker
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.events import (
@@ -240,7 +240,7 @@ class Operator:
     def _see_to_versions(self) -> None:
         self._world.clock.call_after(LOOKS_EVERY, self._see_to_versions)
         model = self._world.scheduler.model
-        if model is not None and model.record.rollout is None and outdated(model):
+        if model is not None and model.record.rollout is None and outdated_voters(model):
             self._asked += 1
             self._world.scheduler.post(RolloutAsked(number=self._asked, action="start"))
 
@@ -312,7 +312,9 @@ class Operator:
         processes = [one for one in self._world.etcd.processes if one.ready]
         through = next((one for one in processes if one.raft.leadership is not None), None)
         known = {one.options.name for one in processes} | {m.name for m in model.record.members}
-        listed = model.membership.listing.members if model.membership.listing is not None else ()
+        listed = (
+            model.membership.member_list.members if model.membership.member_list is not None else ()
+        )
         entry = next((one for one in listed if one.name and one.name not in known), None)
         if through is not None and entry is not None:
             self.remove(through, int(entry.id, 16))
@@ -558,7 +560,7 @@ class Neighbour:
 
     def _use(self, event: e.OffersReceived) -> None:
         settings = evolve(self._world.settings, volumes=None)
-        places = choose(event.offers, 1, settings)
+        places = choose_placements(event.offers, 1, settings)
         if self.task_id or not places:
             unused = tuple(offer.id for offer in event.offers)
             self._port.submit(c.Decline(offer_ids=unused, refuse_seconds=1e6))

@@ -16,7 +16,7 @@ from attrs import define
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.events import DeclareDeadAsked, MoveInAsked, MoveOutAsked
 from etcdmesos.cluster.state.record import Role
-from etcdmesos.cluster.status.migration import command_line
+from etcdmesos.cluster.status.migration import external_start_command
 from etcdmesos.simulation.etcd import EtcdOptions, EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory
 
@@ -171,5 +171,5 @@ class Outsiders:
     def _told(self, name: str) -> EtcdOptions | None:
         """What the scheduler shows for that member now; None if nothing."""
         model = self._world.scheduler.model
-        told = shlex.split(command_line(model)) if model is not None else []
+        told = shlex.split(external_start_command(model)) if model is not None else []
         return EtcdOptions.from_arguments(told[1:]) if f"--name={name}" in told else None

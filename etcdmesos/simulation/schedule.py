@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import define, field, frozen
 
-from etcdmesos.cluster.migration.failures import stopped
+from etcdmesos.cluster.migration.failures import adoption_retry_blocker
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.model import Model
@@ -148,7 +148,9 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
     world.heal()
     until = world.clock.now + within
     while world.clock.now < until:
-        if (model := world.scheduler.model) is not None and stopped(model) is not None:
+        if (model := world.scheduler.model) is not None and adoption_retry_blocker(
+            model
+        ) is not None:
             world.operator.resume()
         if _at_rest(world):
             world.run(AT_REST_FOR)
@@ -210,13 +212,15 @@ def _at_rest(world: World) -> bool:
         return False
     if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
         return False
-    idle = all(model.record.owner(task) or _only_keeps_data(model, task) for task in settled.alive)
+    idle = all(
+        model.record.member_of_task(task) or _only_keeps_data(model, task) for task in settled.alive
+    )
     return (model.store.rebuilding or idle) and not settled.unsaid
 
 
 def _only_keeps_data(model: Model, task_id: str) -> bool:
     """Whether this is the task of a former member whose data is measured, and backed up."""
-    leftover = model.record.leftover_of(task_id)
+    leftover = model.record.leftover_of_task(task_id)
     if leftover is None or leftover.released or not leftover.revision:
         return False
     return model.phase == "healthy" and (model.settings.backups is None or bool(leftover.backup))

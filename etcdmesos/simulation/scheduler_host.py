@@ -13,7 +13,7 @@ from attrs import evolve
 from etcdmesos.certificates.contents import NO_EXPIRY
 from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.change_log.model import ReadChanges
-from etcdmesos.cluster.observe.store import FIRST_SAVE
+from etcdmesos.cluster.observe.store import FIRST_SAVE_SEQUENCE
 from etcdmesos.cluster.state.commands import (
     AnswerOperator,
     ProbeMember,
@@ -215,7 +215,7 @@ class SchedulerHost(Supervised[Model, Record]):
         world = self._world
         step: Step[Model, Record] = world.cores.step(model, event, now)
         self._count(now)
-        self._claims = step.save is not None and step.save.sequence == FIRST_SAVE
+        self._claims = step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
         if world.trace.on:
             world.narrator.stepped(self.process, event, model, step, now)
         stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)

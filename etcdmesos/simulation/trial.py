@@ -27,7 +27,13 @@ from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
 from etcdmesos.simulation.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.coverage import Coverage
-from etcdmesos.statemachine.environment import Environment, Events, happenings, listed, possible
+from etcdmesos.statemachine.environment import (
+    Environment,
+    Events,
+    allowed_happenings,
+    as_events,
+    happenings,
+)
 from etcdmesos.statemachine.faults import RandomFaults
 from etcdmesos.statemachine.step import Command, Event
 
@@ -213,7 +219,7 @@ class _OutsideEvents:
 
     def possible(self) -> list[str]:
         """The methods that may be called now.  A controller without work may need any of them."""
-        names = possible(self._program.environment, self._left)
+        names = allowed_happenings(self._program.environment, self._left)
         return [name for name in names if name not in self._omitted or self._program.idle]
 
     def _race(self) -> None:
@@ -232,7 +238,7 @@ class _OutsideEvents:
         if names and self._program.running and not self._world.healed:
             self._left[name := self._random.choice(names)] -= 1
             self._world.say("environment", name.replace("_", " "))
-            for event in listed(getattr(self._program.environment, name)()):
+            for event in as_events(getattr(self._program.environment, name)()):
                 self._program.post(event)
 
 

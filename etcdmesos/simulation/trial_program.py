@@ -28,12 +28,12 @@ from etcdmesos.statemachine.checks import (
     AnyController,
     check_outcome,
     completed_by,
+    reloaded_record,
     requested_in,
-    stored,
 )
 from etcdmesos.statemachine.controller import tolerant_if_variant
 from etcdmesos.statemachine.coverage import Coverage
-from etcdmesos.statemachine.environment import Environment, check, listed
+from etcdmesos.statemachine.environment import Environment, as_events, check
 from etcdmesos.statemachine.faults import (
     CRASHES_AFTER,
     CRASHES_BEFORE,
@@ -317,7 +317,7 @@ class Program(Supervised[Any, Any]):
 
     def carry_out(self, command: Command, machine: str) -> tuple[Event, ...]:
         """Let a command take effect.  Returns the events that report it."""
-        events = listed(self._world.carry_out(command)) or (CommandDone(command=command),)
+        events = as_events(self._world.carry_out(command)) or (CommandDone(command=command),)
         self._world.say(machine, f"has done {command}")
         self._world.see(CarriedOut(command=command))
         self._check_environment()
@@ -353,7 +353,7 @@ class _Disk:
 
     def save(self, record: Any, done: Callable[[StoreError | None], None], /) -> None:
         with _violating("The next process can load the record.", "it_saves"):
-            self._writing = stored(self._world.controller, self._program.model, record)
+            self._writing = reloaded_record(self._world.controller, self._program.model, record)
         self._world.clock.call_after(self._disk.fsync_seconds(), self._written, done)
 
     def _written(self, done: Callable[[StoreError | None], None]) -> None:

@@ -14,13 +14,13 @@ from etcdmesos.statemachine.ports import AsyncPort, CommandPort, Post
 from etcdmesos.statemachine.runtime import BaseRuntime
 from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import Command, CommandUnknown, Event, TimerFired
-from etcdmesos.statemachine.threads import Functions, outcome, result_event
+from etcdmesos.statemachine.threads import Functions, execute_to_event, result_event
 
 M = TypeVar("M")
 R = TypeVar("R")
 A = TypeVar("A")
 
-FOR_THE_STORE = (Save, Read, *STORE_COMMANDS)
+STORE_REQUESTS = (Save, Read, *STORE_COMMANDS)
 """The requests that call the store.  They may block, so they run in a thread."""
 
 
@@ -85,7 +85,7 @@ class AsyncRuntime(BaseRuntime[M, R]):
         with suppress(StopIteration):
             while True:
                 request = turn.send(response)
-                may_block = isinstance(request, FOR_THE_STORE)
+                may_block = isinstance(request, STORE_REQUESTS)
                 response = (
                     await _in_thread(self._execute, request)
                     if may_block
@@ -151,7 +151,7 @@ class Coroutines:
         if task.cancelled():
             self._post(CommandUnknown(command=command, reason="the task was cancelled"))
             return
-        event = outcome(
+        event = execute_to_event(
             command,
             task.result,
             expected=Functions.expected,

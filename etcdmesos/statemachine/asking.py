@@ -33,18 +33,18 @@ class Asked:
     def due_at(self, every: float | None) -> float:
         """Return when the command may be sent again, after its last attempt has completed."""
         command = self.command
-        delay = doubling(command.first_pause, command.longest_pause, self.failures)
+        delay = exponential_backoff(command.first_pause, command.longest_pause, self.failures)
         if every is not None:
             delay = min(delay, every) if self.failures else every
         return self.ended_at + delay
 
 
-def find(asked: Iterable[Asked], command: Command) -> Asked | None:
+def find_request(asked: Iterable[Asked], command: Command) -> Asked | None:
     """Return the entry for `command`, or None if it was not requested."""
     return next((request for request in asked if request.command == command), None)
 
 
-def under_way(asked: Iterable[Asked]) -> tuple[Command, ...]:
+def commands_to_save(asked: Iterable[Asked]) -> tuple[Command, ...]:
     """Return the commands in progress that must be saved in the record.
 
     Repeated commands are left out, because each round would cause a useless save.
@@ -54,7 +54,7 @@ def under_way(asked: Iterable[Asked]) -> tuple[Command, ...]:
     )
 
 
-def interrupted(commands: Iterable[Command]) -> tuple[Asked, ...]:
+def interrupted_requests(commands: Iterable[Command]) -> tuple[Asked, ...]:
     """Return the entries for the commands that were in progress when the last process exited.
 
     Their outcome is unknown, so each is sent again as soon as a state requests it.
@@ -63,16 +63,16 @@ def interrupted(commands: Iterable[Command]) -> tuple[Asked, ...]:
     return tuple(Asked(command=command, under_way=False, reason=reason) for command in commands)
 
 
-def begun(
+def with_request_started(
     asked: tuple[Asked, ...], command: Command, every: float | None = None
 ) -> tuple[Asked, ...]:
     """Return `asked` with `command` marked as in progress.  It keeps its count of failures."""
-    previous = find(asked, command)
+    previous = find_request(asked, command)
     others = tuple(request for request in asked if request is not previous)
     return (*others, evolve(previous or Asked(command=command), under_way=True, every=every))
 
 
-def ended_by(asked: Iterable[Asked], event: Event) -> Asked | None:
+def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     """Return the entry of the command in progress that `event` completes, or None.
 
     An outcome names its command.  An observation names only a class, in `ends`.  If several
@@ -82,7 +82,7 @@ def ended_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     command = getattr(event, "command", None)
     in_progress = [request for request in asked if request.under_way]
     if isinstance(command, Command):
-        return find(in_progress, command)
+        return find_request(in_progress, command)
     candidates = [request for request in in_progress if isinstance(request.command, event.ends)]
     if len(candidates) > 1 or any(request.command.order_key is not None for request in candidates):
         candidates = [request for request in candidates if _matches_observation(request, event)]
@@ -98,7 +98,9 @@ def _matches_observation(request: Asked, event: Event) -> bool:
     return all(getattr(command, name) == getattr(event, name) for name in shared)
 
 
-def ended(asked: tuple[Asked, ...], known: Asked, event: Event, now: float) -> tuple[Asked, ...]:
+def with_request_completed(
+    asked: tuple[Asked, ...], known: Asked, event: Event, now: float
+) -> tuple[Asked, ...]:
     """Return `asked` after `event` has completed the command of the entry `known`.
 
     A successful command is dropped unless it is repeated, and so are stale entries.
@@ -145,22 +147,22 @@ def _is_stale(request: Asked, now: float) -> bool:
 # Retry delays
 
 
-MOST_DOUBLINGS = 64
+MAX_DOUBLINGS = 64
 """The highest exponent of a backoff.  It exceeds any real delay, and keeps a float from
 overflowing."""
 
 
-def doubling(first: float, most: float, failures: int) -> float:
+def exponential_backoff(first: float, most: float, failures: int) -> float:
     """Return the exponential backoff after `failures` consecutive failures.
 
     It is 0 without a failure and `first` after one.  It then doubles each time, up to `most`.
     """
     if failures < 1:
         return 0.0
-    return min(most, first * 2.0 ** min(failures - 1, MOST_DOUBLINGS))
+    return min(most, first * 2.0 ** min(failures - 1, MAX_DOUBLINGS))
 
 
-def apart(most: float, *names: object) -> float:
+def deterministic_jitter(most: float, *names: object) -> float:
     """Return a pseudo-random delay between 0 and `most` that depends only on `names`.
 
     Callers with different names get different delays, so those that failed together do not retry

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from etcdmesos.errors import StoreError
-from etcdmesos.statemachine.asking import ended_by
+from etcdmesos.statemachine.asking import request_completed_by
 from etcdmesos.statemachine.context import Durable, Saved, queue_of
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import Transition
@@ -34,7 +34,7 @@ def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> Recor
         return None
 
 
-def stored(controller: AnyController, model: Any, record: Any) -> Any:
+def reloaded_record(controller: AnyController, model: Any, record: Any) -> Any:
     """Return the record as the next process would load it from a RecordFile.  Raises Broken."""
     codec = _record_text(model.__class__, controller.commands)
     if codec is None or not isinstance(record, Saved):
@@ -58,7 +58,7 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
 
 def completed_by(model: Any, event: Event) -> Command | None:
     """Return the command that `event` completes, or None."""
-    request = ended_by(getattr(model, "commands_asked", ()), event)
+    request = request_completed_by(getattr(model, "commands_asked", ()), event)
     return request.command if request else getattr(event, "command", None)
 
 

@@ -9,13 +9,19 @@ from typing import Any, ClassVar, Generic, Self, TypeVar
 
 from attrs import field, fields, frozen
 
-from etcdmesos.statemachine.asking import Asked, begun, find, interrupted, under_way
-from etcdmesos.statemachine.ordering import Queue, blocks, holders, in_doubt
+from etcdmesos.statemachine.asking import (
+    Asked,
+    commands_to_save,
+    find_request,
+    interrupted_requests,
+    with_request_started,
+)
+from etcdmesos.statemachine.ordering import Queue, blocks, key_holders, queue_after_restart
 from etcdmesos.statemachine.step import Command, Event
 
 Cmd = TypeVar("Cmd", bound=Command)
 
-SOON = 0.001
+NEXT_STEP_DELAY = 0.001
 """Seconds until the next step after a save.  A step must not set a timer with no delay."""
 
 _HOLDS_QUEUE = "etcdmesos.holds_queue"
@@ -74,8 +80,8 @@ class Durable(Stateful):
                 raise TypeError(
                     f"on_record of {class_name} names {name!r}, which is not one of its fields"
                 )
-        commands = under_way(self.commands_asked)
-        for command in holders(queue_of(self)):
+        commands = commands_to_save(self.commands_asked)
+        for command in key_holders(queue_of(self)):
             if command not in commands:
                 commands = (*commands, command)
         return Saved(
@@ -89,17 +95,17 @@ class Durable(Stateful):
         if record is None:
             return self
         command_fields = {
-            "commands_asked": interrupted(record.under_way),
-            queue_field(self): in_doubt(record.under_way),
+            "commands_asked": interrupted_requests(record.under_way),
+            queue_field(self): queue_after_restart(record.under_way),
         }
-        return changed(self, {**record.fields, "phase": record.state, **command_fields})
+        return with_fields(self, {**record.fields, "phase": record.state, **command_fields})
 
 
 M = TypeVar("M", bound=Stateful)
 V = TypeVar("V")
 
 
-def changed(value: V, changes: Mapping[str, object]) -> V:
+def with_fields(value: V, changes: Mapping[str, object]) -> V:
     """Return a copy of `value`, a frozen attrs instance, with these fields replaced.
 
     `attrs.evolve` does the same at ten times the cost for a model of thirty fields, which would be
@@ -176,13 +182,13 @@ class StepContext(Generic[M]):
 
     def update(self, **changes: Any) -> Self:
         """Return a copy with these fields of the model replaced."""
-        return changed(self, {"model": changed(self.model, changes)})
+        return with_fields(self, {"model": with_fields(self.model, changes)})
 
     def emit(self, *commands: Command) -> Self:
         """Return a copy that sends `commands` after the step is saved."""
         for command in commands:
             _check_command(command)
-        return changed(self, {"commands": (*self.commands, *commands)}) if commands else self
+        return with_fields(self, {"commands": (*self.commands, *commands)}) if commands else self
 
     def ask(self, *commands: Command, every: float | None = None) -> Self:
         """Return a copy that sends `commands`, except those in progress or waiting for a retry.
@@ -199,7 +205,7 @@ class StepContext(Generic[M]):
     def _ask_one(self, command: Command, every: float | None) -> Self:
         """Send `command`, unless it is in progress, is not due yet, or must wait for its key."""
         requests = self.model.commands_asked
-        previous = find(requests, command)
+        previous = find_request(requests, command)
         if previous is not None and previous.under_way:
             return self
         if previous is not None and self.now < previous.due_at(every):
@@ -207,7 +213,9 @@ class StepContext(Generic[M]):
             return (self._defer(command) if every is None else self).wake_by(previous.due_at(every))
         if self._must_wait(command):
             return self._defer(command)
-        return self.emit(command).update(commands_asked=begun(requests, command, every))
+        return self.emit(command).update(
+            commands_asked=with_request_started(requests, command, every)
+        )
 
     def _must_wait(self, command: Command) -> bool:
         """Return whether a `reconcile` action must hold `command` back because its key is in use.
@@ -226,17 +234,17 @@ class StepContext(Generic[M]):
         """Keep an unsent command's place, so that no later command with its key overtakes it."""
         if command.order_key is None or self.deferred is None:
             return self
-        return changed(self, {"deferred": (*self.deferred, command)})
+        return with_fields(self, {"deferred": (*self.deferred, command)})
 
     def wake_by(self, at: float) -> Self:
         """Return a copy whose timer fires no later than `at`."""
         if self.wake_at is not None and self.wake_at <= at:
             return self
-        return changed(self, {"wake_at": at})
+        return with_fields(self, {"wake_at": at})
 
     def check_again(self) -> Self:
         """Return a copy that tries the automatic transitions again after reconciling."""
-        return changed(self, {"recheck": True})
+        return with_fields(self, {"recheck": True})
 
     def enter(self, state: str) -> Self:
         """Return a copy in another state."""

@@ -17,23 +17,23 @@ from typing import Any, Generic, Self, TypeVar
 from attrs import evolve
 
 from etcdmesos.errors import IllegalEvent, InvariantBroken
-from etcdmesos.statemachine.asking import ended, ended_by, find
+from etcdmesos.statemachine.asking import find_request, request_completed_by, with_request_completed
 from etcdmesos.statemachine.chart import Chart
 from etcdmesos.statemachine.context import (
     Durable,
     Stateful,
     StepContext,
-    changed,
     queue_field,
     queue_of,
+    with_fields,
 )
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
-from etcdmesos.statemachine.ordering import Queue, advanced, dispatched
+from etcdmesos.statemachine.ordering import Queue, advance_queue, dispatch_in_order
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import Command, Event, Exit, SaveFailed, Step, TimerFired
 from etcdmesos.statemachine.triggers import (
     OUTCOMES,
-    bound,
+    bind_functions,
     check_events,
     event_name,
     outcome_trigger,
@@ -42,10 +42,10 @@ from etcdmesos.statemachine.triggers import (
 MOST_AUTOMATIC = 4
 """The most automatic transitions that one event may cause.  More would be a loop in the chart."""
 
-SAVE_AGAIN = 1.0
+SAVE_RETRY_SECONDS = 1.0
 """Seconds before a failed save is retried."""
 
-UNSPOKEN = (*OUTCOMES, TimerFired, SaveFailed)
+OPTIONAL_EVENTS = (*OUTCOMES, TimerFired, SaveFailed)
 """The built-in events that a chart does not have to list."""
 
 M = TypeVar("M")
@@ -127,7 +127,9 @@ class Controller(Generic[C, M, R]):
         self._tables = (conditions, actions)
         classes = (*self.events, *self.commands)
         self.chart: Chart[C] = Chart(
-            definition, bound(definition, conditions, classes), bound(definition, actions, classes)
+            definition,
+            bind_functions(definition, conditions, classes),
+            bind_functions(definition, actions, classes),
         )
 
     def _current_name(self, name: str) -> str:
@@ -157,7 +159,7 @@ class Controller(Generic[C, M, R]):
         Raises IllegalEvent if the chart declares the event impossible in this state, and
         InvariantBroken if the step would violate an invariant.  In both cases `model` stays valid.
         """
-        step = self._finish(model, react(self.chart, self._begin(model, event, now)))
+        step = self._build_step(model, react(self.chart, self._create_context(model, event, now)))
         _check_invariants(self._invariants, model, step)
         return step
 
@@ -188,14 +190,14 @@ class Controller(Generic[C, M, R]):
     def wanted(self, model: M, now: float) -> tuple[Command, ...]:
         """Return the commands that the model's state requests, even those already in progress."""
         if isinstance(model, Stateful):
-            model = changed(model, {"commands_asked": (), queue_field(model): ()})
-        return _fire(self.chart, RECONCILE, self._begin(model, TimerFired(), now)).commands
+            model = with_fields(model, {"commands_asked": (), queue_field(model): ()})
+        return _fire(self.chart, RECONCILE, self._create_context(model, TimerFired(), now)).commands
 
-    def _begin(self, model: M, event: Event, now: float) -> C:
+    def _create_context(self, model: M, event: Event, now: float) -> C:
         """Create the context for one step."""
         return self.context(model=model, event=event, now=now)
 
-    def _finish(self, before: M, context: C) -> Step[M, R]:
+    def _build_step(self, before: M, context: C) -> Step[M, R]:
         """Build the step, which saves the model's `record` if it has changed.
 
         A failed save is retried before the next command, or after a delay if there is none.
@@ -203,7 +205,7 @@ class Controller(Generic[C, M, R]):
         record = getattr(context.model, "record", None)
         save = None if record == getattr(before, "record", None) else record
         if save is None and isinstance(context.event, SaveFailed):
-            context = context.update(save_at=context.now + SAVE_AGAIN)
+            context = context.update(save_at=context.now + SAVE_RETRY_SECONDS)
         save_at = getattr(context.model, "save_at", None)
         if save_at is not None:
             sends_commands = any(not isinstance(command, Exit) for command in context.commands)
@@ -249,7 +251,7 @@ def tolerant_if_variant(
     return tolerant
 
 
-def defined_in(*modules: ModuleType) -> dict[str, Any]:
+def functions_defined_in(*modules: ModuleType) -> dict[str, Any]:
     """Return the functions of these modules by name, for a controller that spans several files.
 
     A name that two modules define is omitted, so that a chart cannot refer to the wrong function.
@@ -285,15 +287,15 @@ def react(chart: Chart[C], context: C) -> C:
     InvariantBroken if the state does not settle.
     """
     if queue := queue_of(context.model):
-        context = _with_queue(context, advanced(queue, context.event, context.now))
+        context = _with_queue(context, advance_queue(queue, context.event, context.now))
     context = _apply_event(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
         if context.model.phase == state:
-            context = _fire(chart, RECONCILE, changed(context, {"deferred": ()}))
+            context = _fire(chart, RECONCILE, with_fields(context, {"deferred": ()}))
             if context.recheck:
-                context = _fire(chart, AUTOMATIC, changed(context, {"deferred": None}))
+                context = _fire(chart, AUTOMATIC, with_fields(context, {"deferred": None}))
             return _apply_ordering(context)
     raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
 
@@ -303,8 +305,8 @@ def _apply_ordering(context: C) -> C:
     queue = queue_of(context.model)
     if not queue and all(item.order_key is None for item in context.commands):
         return context
-    queue, commands = dispatched(queue, context.commands, context.model.phase)
-    context = changed(_with_queue(context, queue), {"commands": commands})
+    queue, commands = dispatch_in_order(queue, context.commands, context.model.phase)
+    context = with_fields(_with_queue(context, queue), {"commands": commands})
     released_at = min(item.until for item in queue)
     return context if released_at == math.inf else context.wake_by(released_at)
 
@@ -326,10 +328,12 @@ def _apply_event(chart: Chart[C], context: C) -> C:
         raise TypeError(f"expected an event, not its class: write {event.__name__}()")
     chart_events = chart.definition.events
     requests = getattr(context.model, "commands_asked", ())
-    completed = ended_by(requests, event)
+    completed = request_completed_by(requests, event)
     if completed is not None:
-        remaining = ended(requests, completed, event, context.now)
-        context = changed(context.update(commands_asked=remaining), {"ended": completed.command})
+        remaining = with_request_completed(requests, completed, event, context.now)
+        context = with_fields(
+            context.update(commands_asked=remaining), {"ended": completed.command}
+        )
     if isinstance(event, OUTCOMES) and isinstance(event.command, Exit):
         # Exit has an outcome only if its step could not be saved.  Exit anyway, because that is no
         # worse than a crash.
@@ -337,12 +341,12 @@ def _apply_event(chart: Chart[C], context: C) -> C:
     if isinstance(event, OUTCOMES):
         if completed is not None:
             trigger = outcome_trigger(chart.definition, event.command, type(event))
-        elif find(requests, event.command) is None and trigger not in chart_events:
+        elif find_request(requests, event.command) is None and trigger not in chart_events:
             message = (
                 f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
             )
             raise IllegalEvent(f"{trigger}: {message}")
-    if trigger not in chart_events and isinstance(event, UNSPOKEN):
+    if trigger not in chart_events and isinstance(event, OPTIONAL_EVENTS):
         return context
     return _fire(chart, trigger, context)
 

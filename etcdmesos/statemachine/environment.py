@@ -93,7 +93,7 @@ def happenings(environment: Environment) -> dict[str, float]:
     return {name: method.happening.times for name, method in marked}
 
 
-def possible(environment: Environment, left: Mapping[str, float]) -> list[str]:
+def allowed_happenings(environment: Environment, left: Mapping[str, float]) -> list[str]:
     """Return the names of the methods marked with `happens` that may be called now.
 
     `left` has the remaining number of calls for each method.
@@ -102,7 +102,7 @@ def possible(environment: Environment, left: Mapping[str, float]) -> list[str]:
     return [name for name in names if getattr(environment, name).happening.when(environment)]
 
 
-def listed(events: Events) -> tuple[Event, ...]:
+def as_events(events: Events) -> tuple[Event, ...]:
     """Return the result of an Environment's method as a tuple of events."""
     return (events,) if isinstance(events, Event) else tuple(events or ())
 

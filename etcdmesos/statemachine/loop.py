@@ -21,9 +21,9 @@ from etcdmesos.errors import (
     StoreError,
     StoreForbidden,
 )
-from etcdmesos.statemachine.asking import ended, ended_by
-from etcdmesos.statemachine.context import Durable, changed, queue_field, queue_of
-from etcdmesos.statemachine.ordering import advanced
+from etcdmesos.statemachine.asking import request_completed_by, with_request_completed
+from etcdmesos.statemachine.context import Durable, queue_field, queue_of, with_fields
+from etcdmesos.statemachine.ordering import advance_queue
 from etcdmesos.statemachine.ports import CommandPort
 from etcdmesos.statemachine.saving import Read, Save, StoreView
 from etcdmesos.statemachine.step import (
@@ -131,7 +131,7 @@ class Loop(Generic[M, R]):
         """Remember the store's response to LoadRecord, and return the event for the core."""
         if not isinstance(answer, StoreError):
             self.store.confirm(answer)
-        return after_loading(answer)
+        return load_result_event(answer)
 
     def erased(self, command: Command, answer: str | StoreError | None) -> None:
         """Make the outcome of DeleteRecord or PutRecordAside the core's next event.
@@ -164,17 +164,19 @@ class Loop(Generic[M, R]):
 def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
     """Return `model` with an unknown outcome for the command that `event` completed."""
     if queue := queue_of(model):
-        model = changed(model, {queue_field(model): advanced(queue, event, now)})
+        model = with_fields(model, {queue_field(model): advance_queue(queue, event, now)})
     requests = getattr(model, "commands_asked", ())
-    if (completed := ended_by(requests, event)) is None:
+    if (completed := request_completed_by(requests, event)) is None:
         return model
     unknown_outcome = CommandUnknown(
         command=completed.command, reason="its outcome could not be processed"
     )
-    return changed(model, {"commands_asked": ended(requests, completed, unknown_outcome, now)})
+    return with_fields(
+        model, {"commands_asked": with_request_completed(requests, completed, unknown_outcome, now)}
+    )
 
 
-def endless(event: Event, before: M, step: Step[M, R], now: float) -> str:
+def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) -> str:
     """Describe the busy loop that `step` causes, or return "" if there is none.
 
     The core is a pure function, so it repeats the same step on an unchanged model.
@@ -199,7 +201,7 @@ def _state_prefix(model: object) -> str:
     return f"while {state}, " if state else ""
 
 
-def after_loading(answer: R | StoreError | None) -> Event:
+def load_result_event(answer: R | StoreError | None) -> Event:
     """Return the event for the result of reading the record: RecordLoaded or RecordUnavailable."""
     if not isinstance(answer, StoreError):
         return RecordLoaded(record=answer)

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from attrs import evolve, frozen
 
-from etcdmesos.statemachine.asking import Asked, ended_by
+from etcdmesos.statemachine.asking import Asked, request_completed_by
 from etcdmesos.statemachine.step import Command, CommandUnknown, Event
 
 
@@ -32,20 +32,20 @@ class Queued:
     requested_in: str = ""
     """The chart's state when the command was requested."""
     until: float = math.inf
-    """When a command in doubt releases its key.  `advanced` sets it."""
+    """When a command in doubt releases its key.  `advance_queue` sets it."""
 
 
 Queue = tuple[Queued, ...]
 
 
-def in_doubt(commands: Iterable[Command]) -> Queue:
+def queue_after_restart(commands: Iterable[Command]) -> Queue:
     """Return the initial queue of a process whose predecessor had these commands in progress."""
     return tuple(
         Queued(command, Stage.IN_DOUBT) for command in commands if command.order_key is not None
     )
 
 
-def holders(queue: Queue) -> Iterable[Command]:
+def key_holders(queue: Queue) -> Iterable[Command]:
     """Return the commands that hold their key, because they may still take effect."""
     return (entry.command for entry in queue if entry.stage is not Stage.WAITING)
 
@@ -62,12 +62,14 @@ def blocks(queue: Iterable[Queued], command: Command) -> bool:
     )
 
 
-def advanced(queue: Queue, event: Event, now: float) -> Queue:
+def advance_queue(queue: Queue, event: Event, now: float) -> Queue:
     """Return the queue without the commands that can no longer take effect after `event`.
 
     A command with an unknown outcome stays in doubt, and holds its key, for its `longest_delay`.
     """
-    completed = ended_by((Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event)
+    completed = request_completed_by(
+        (Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event
+    )
     remaining = []
     for entry in queue:
         if (
@@ -85,7 +87,7 @@ def advanced(queue: Queue, event: Event, now: float) -> Queue:
     return tuple(remaining)
 
 
-def dispatched(
+def dispatch_in_order(
     queue: Queue, commands: tuple[Command, ...], state: str
 ) -> tuple[Queue, tuple[Command, ...]]:
     """Add a step's commands to the queue.  Return the new queue, and the commands to send now."""

@@ -18,22 +18,23 @@ from typing import Any
 import attrs
 
 
-def plain(value: Any) -> Any:
+def to_json_data(value: Any) -> Any:
     """Convert `value` to JSON data: dicts, lists and scalars."""
     if attrs.has(type(value)):
         return {
-            field.name: plain(getattr(value, field.name)) for field in attrs.fields(type(value))
+            field.name: to_json_data(getattr(value, field.name))
+            for field in attrs.fields(type(value))
         }
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, tuple):
-        return [plain(item) for item in value]
+        return [to_json_data(item) for item in value]
     if isinstance(value, Mapping):
-        return {key: plain(item) for key, item in value.items()}
+        return {key: to_json_data(item) for key, item in value.items()}
     return value
 
 
-def structured(kind: Any, data: Any, where: str = "") -> Any:
+def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
     """Convert JSON data to a value of the type `kind`.  Raises ValueError if it does not fit.
 
     A missing field must have a default, and an unknown field is an error.  `where` names the data
@@ -42,7 +43,7 @@ def structured(kind: Any, data: Any, where: str = "") -> Any:
     origin, arguments = _origin_and_arguments(kind)
     if origin in (typing.Union, types.UnionType):
         [value_type] = [argument for argument in arguments if argument is not type(None)]
-        return None if data is None else structured(value_type, data, where)
+        return None if data is None else from_json_data(value_type, data, where)
     if origin is tuple:
         items = _require_type(list, data, where)
         item_types = arguments[:1] * len(items) if arguments[1:] == (...,) else arguments
@@ -51,11 +52,11 @@ def structured(kind: Any, data: Any, where: str = "") -> Any:
                 f"{where or 'it'} must have {len(item_types)} values, not {len(items)}"
             )
         return tuple(
-            structured(kind, item, where) for kind, item in zip(item_types, items, strict=True)
+            from_json_data(kind, item, where) for kind, item in zip(item_types, items, strict=True)
         )
     if origin is not None:
         pairs = _require_type(dict, data, where).items()
-        return {key: structured(arguments[1], item, where) for key, item in pairs}
+        return {key: from_json_data(arguments[1], item, where) for key, item in pairs}
     if attrs.has(kind):
         return _structured_fields(kind, _require_type(dict, data, where), where)
     if issubclass(kind, enum.Enum):
@@ -72,7 +73,9 @@ def _structured_fields(kind: Any, data: dict[str, Any], where: str) -> Any:
     unknown = sorted(set(data) - set(field_types))
     if unknown:
         raise ValueError(f"{where or kind.__name__} has no field {', '.join(map(repr, unknown))}")
-    arguments = {name: structured(field_types[name], value, name) for name, value in data.items()}
+    arguments = {
+        name: from_json_data(field_types[name], value, name) for name, value in data.items()
+    }
     try:
         return kind(**arguments)
     except TypeError as error:

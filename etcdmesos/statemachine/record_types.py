@@ -22,7 +22,7 @@ from etcdmesos.statemachine.step import Command
 
 SCALARS = (str, int, float, bool, types.NoneType)
 CONTAINERS = (tuple, list, set, frozenset)
-OTHERS = {
+OTHER_SUPPORTED_CLASSES = {
     "builtins": ("bytes", "dict", "list"),
     "datetime": ("date", "datetime", "timedelta"),
     "decimal": ("Decimal",),
@@ -121,7 +121,7 @@ def _component_types(kind: Any) -> Iterable[Any] | None:
         return field_types(kind).values()
     if issubclass(kind, enum.Enum):
         return () if all(type(member.value) in SCALARS for member in kind) else None
-    known = kind.__name__ in OTHERS.get(kind.__module__.partition(".")[0], ())
+    known = kind.__name__ in OTHER_SUPPORTED_CLASSES.get(kind.__module__.partition(".")[0], ())
     return () if known or kind in SCALARS else None
 
 

@@ -21,7 +21,7 @@ from etcdmesos.statemachine.loop import (
     StepFunction,
     StepWatcher,
     Turn,
-    endless,
+    describe_busy_loop,
 )
 from etcdmesos.statemachine.ports import AsyncPort, Clock, CommandPort, ErasableStore, RecordStore
 from etcdmesos.statemachine.saving import Read, Save
@@ -181,7 +181,7 @@ class BaseRuntime(Generic[M, R]):
     def _after_step(self, event: Event, before: M, step: Step[M, R]) -> None:
         """Log save errors and busy loops, and call the program's `on_step`."""
         self._log_save(self._loop.store.last_error)
-        if mistake := endless(event, before, step, self._event_started_at or 0.0):
+        if mistake := describe_busy_loop(event, before, step, self._event_started_at or 0.0):
             self._warn_once(mistake)
         if self._on_step is None:
             return

@@ -87,7 +87,7 @@ class Port:
         workers = (self._worker, *self._dedicated_workers.values())
         for worker in workers:
             worker.close()
-        self._break_off()
+        self._interrupt_commands()
         deadline = time.monotonic() + self.close_seconds
         for worker in workers:
             worker.join(max(0.0, deadline - time.monotonic()))
@@ -96,10 +96,10 @@ class Port:
         """Execute `command`, and return the event for its result.  May raise `expected` errors."""
         raise NotImplementedError
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         """Interrupt the commands in progress, for `close`.  By default, they run to completion."""
 
-    def _patience(self, _command: Command, /) -> float:
+    def _queue_timeout(self, _command: Command, /) -> float:
         """Return how many seconds the command may wait in the worker's queue before it fails."""
         return math.inf
 
@@ -108,13 +108,13 @@ class Port:
 
         The command fails without running if the port is closed or the command has waited too long.
         """
-        start_deadline = time.monotonic() + self._patience(command)
+        start_deadline = time.monotonic() + self._queue_timeout(command)
 
         def job() -> None:
             if self._closed:
                 self._post(self._closing_failure(command))
             elif time.monotonic() > start_deadline:
-                reason = f"timed out after {self._patience(command):g} s in the queue"
+                reason = f"timed out after {self._queue_timeout(command):g} s in the queue"
                 self._post(CommandFailed(command=command, reason=reason))
             else:
                 self._post(self._execute_safely(command, carry_out))
@@ -130,7 +130,7 @@ class Port:
 
     def _execute_safely(self, command: Command, carry_out: Callable[[], Event]) -> Event:
         """Return the event from `carry_out`, or a failure event if it raises."""
-        return outcome(
+        return execute_to_event(
             command,
             carry_out,
             expected=self.expected,
@@ -140,7 +140,7 @@ class Port:
         )
 
 
-def outcome(
+def execute_to_event(
     command: Command,
     carry_out: Callable[[], Event],
     *,

@@ -77,7 +77,7 @@ def check_events(
             raise BadChart(f"{definition.place('events')}: {message}")
 
 
-def bound(
+def bind_functions(
     definition: Definition, functions: Mapping[str, Callable[..., Any]], kinds: Iterable[type]
 ) -> dict[str, Callable[[Any], Any]]:
     """Make conditions or actions callable with the context alone.

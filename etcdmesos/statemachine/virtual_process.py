@@ -12,11 +12,22 @@ from typing import Any, ClassVar
 
 from etcdmesos.errors import StoreError
 from etcdmesos.statemachine import environment
-from etcdmesos.statemachine.asking import ended_by, find
-from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome, requested_in, stored
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.asking import find_request, request_completed_by
+from etcdmesos.statemachine.checks import (
+    AnyController,
+    Broken,
+    check_outcome,
+    reloaded_record,
+    requested_in,
+)
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 from etcdmesos.statemachine.coverage import Coverage
-from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
+from etcdmesos.statemachine.environment import (
+    Environment,
+    allowed_happenings,
+    as_events,
+    happenings,
+)
 from etcdmesos.statemachine.faults import (
     FAILS,
     REQUEST_LOST,
@@ -24,7 +35,7 @@ from etcdmesos.statemachine.faults import (
     command_faults,
     report_save,
 )
-from etcdmesos.statemachine.loop import Loop, Request, endless
+from etcdmesos.statemachine.loop import Loop, Request, describe_busy_loop
 from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
@@ -163,14 +174,14 @@ class VirtualProcess:
 
     def _possible_happenings(self) -> list[str]:
         """Return the names of the environment's `happens` methods that may be called now."""
-        return possible(self._environment, self._happenings)
+        return allowed_happenings(self._environment, self._happenings)
 
     def _happen(self, name: str) -> None:
         """Call one of the environment's `happens` methods, and deliver the events it returns."""
         self._happenings[name] -= 1
         self._transcript.step(self.now, name.replace("_", " "))
         loop = self.loop
-        for event in listed(getattr(self._environment, name)()):
+        for event in as_events(getattr(self._environment, name)()):
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._observe(event)
         self._check_environment()
@@ -192,7 +203,7 @@ class VirtualProcess:
         """Apply a command that timed out or outlived its process.  No event reports this."""
         command, _ = self._delayed.pop(index)
         self._transcript.step(self.now, "the earlier", command, "takes effect after all")
-        listed(self._environment.carry_out(command))
+        as_events(self._environment.carry_out(command))
         self._check_environment()
 
     def end(self, command: Command, how: str) -> None:
@@ -256,7 +267,7 @@ class VirtualProcess:
 
     def answer(self, command: Command) -> Iterable[Event]:
         """Apply `command` to the environment.  Return its outcome, and any events that follow."""
-        events = listed(self._environment.carry_out(command))
+        events = as_events(self._environment.carry_out(command))
         return events or (self.answers.get(type(command), _done)(command),)
 
     def _complete(self, command: Command, response: Iterable[Event] | None = None) -> None:
@@ -270,7 +281,7 @@ class VirtualProcess:
         for event in self.answer(command) if response is None else response:
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._deliver(event, command, sent_in)
-        request = find(getattr(self.loop.model, "commands_asked", ()), command)
+        request = find_request(getattr(self.loop.model, "commands_asked", ()), command)
         if event and request and request.under_way and command not in self.under_way:
             command_class = type(command).__name__
             event_class = type(event).__name__
@@ -284,7 +295,7 @@ class VirtualProcess:
 
         Such a command may still take effect later.
         """
-        request = ended_by(getattr(self.loop.model, "commands_asked", ()), event)
+        request = request_completed_by(getattr(self.loop.model, "commands_asked", ()), event)
         if request is not None and request.command in self.under_way:
             self._lose_track(request.command)
             self._deliver(event, request.command, self.forget(request.command))
@@ -393,7 +404,7 @@ class VirtualProcess:
         """Save `record`, subject to the next fault.  Return the store's error, or raise _Killed."""
         fault = self._next_save_fault()
         if fault is None or fault.takes_effect:
-            self.record = stored(self.controller, self.loop.model, record)
+            self.record = reloaded_record(self.controller, self.loop.model, record)
         error = report_save(self._environment, self.record, fault)
         self.unsaved = error is not None
         if fault and fault.result == "crash":
@@ -424,10 +435,12 @@ class VirtualProcess:
 
     def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:
         """Raise Broken if the step causes a busy loop, or a command contains the current time."""
-        if problem := endless(event, before, step, self.now):
+        if problem := describe_busy_loop(event, before, step, self.now):
             raise Broken(problem)
         if commands := _asked_commands(step):
-            later_steps = (self.controller.step(before, event, self.now + n * SOON) for n in (1, 2))
+            later_steps = (
+                self.controller.step(before, event, self.now + n * NEXT_STEP_DELAY) for n in (1, 2)
+            )
             # Repeat the step at two later moments.  A command may change once, because a timeout
             # has expired.  If it differs all three times, it contains the time.
             for first, second, third in zip(
@@ -457,7 +470,7 @@ class _Killed(Exception):
 def _asked_commands(step: Step[Any, Any]) -> list[Command]:
     """Return the step's commands that come from `ask`, and not those from `emit`."""
     requests = getattr(step.model, "commands_asked", ())
-    return [command for command in step.commands if find(requests, command) is not None]
+    return [command for command in step.commands if find_request(requests, command) is not None]
 
 
 def _done(command: Command) -> Event:

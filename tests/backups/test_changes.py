@@ -18,7 +18,7 @@ from etcdmesos.backups.changes import (
     decode,
     encode,
 )
-from etcdmesos.backups.history import coverage, merged, reach
+from etcdmesos.backups.history import coverage, last_reachable_revision, merge_extents
 from tests.cluster import backed_up
 
 CHANGES = st.lists(st.builds(Change, st.booleans(), st.binary(max_size=20)), max_size=3).map(tuple)
@@ -49,7 +49,7 @@ def segments(draw):
 
 @given(segments())
 def test_a_segment_and_its_name_come_back_as_they_were(segment):
-    assert Extent.of_file(segment.extent.file) == segment.extent
+    assert Extent.from_file_name(segment.extent.file) == segment.extent
     assert decode(encode(segment), "c1", segment.extent) == segment
 
 
@@ -77,7 +77,7 @@ def test_a_segment_of_the_first_format_is_read():
         "7d0a4000000000000000000000020000000100000000037075740100000004676f6e65000000000000000900"
         "0000000000003c8a475660c039299e93f9fd13f271f6df7b6db429fc5adbcc570e510664529045"
     )
-    segment = decode(content, "c1", Extent.of_file("7-8-1000-2500.seg"))
+    segment = decode(content, "c1", Extent.from_file_name("7-8-1000-2500.seg"))
     changes = (Change(False, b"put"), Change(True, b"gone"))
     assert segment.revisions == (Revision(8, 2.0, changes, ((9, 60),)),)
     assert segment.users == ((1.0, Users(3, True)),)
@@ -88,7 +88,7 @@ def test_a_segment_of_the_first_format_is_read():
     [".1-2-3-4.seg.partial", "2-1-3-4.seg", "1-2-4-3.seg", "01-2-3-4.seg", f"1-2-3-{'9' * 15}.seg"],
 )
 def test_other_files_are_no_segments(file):
-    assert Extent.of_file(file) is None
+    assert Extent.from_file_name(file) is None
 
 
 def extent(after, last):
@@ -102,7 +102,11 @@ def test_the_log_reaches_as_far_as_no_revision_is_missing(pieces, revision):
     expected = revision
     while expected + 1 in held:
         expected += 1
-    assert reach(extents, revision) == reach(merged(extents), revision) == expected
+    assert (
+        last_reachable_revision(extents, revision)
+        == last_reachable_revision(merge_extents(extents), revision)
+        == expected
+    )
 
 
 def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.backups.keys import Difference, Entry, Kind, as_wanted, differences
+from etcdmesos.backups.keys import Difference, Entry, Kind, differences, matches_backup
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENTRIES = st.dictionaries(
@@ -28,9 +28,9 @@ def test_each_key_is_looked_at_once_and_in_order(backup, cluster):
     assert len(found) == len(wanted.keys() | present.keys())
     different = [one for one in found if one is not None]
     assert different == [
-        Difference(wanted=wanted.get(key), present=present.get(key))
+        Difference(in_backup=wanted.get(key), in_cluster=present.get(key))
         for key in sorted(wanted.keys() | present.keys())
-        if not as_wanted(wanted.get(key), present.get(key))
+        if not matches_backup(wanted.get(key), present.get(key))
     ]
     assert {one.key for one in different if one.kind is Kind.NEW} == present.keys() - wanted.keys()
     assert {one.key for one in different if one.kind is Kind.DELETED} == (
@@ -40,14 +40,16 @@ def test_each_key_is_looked_at_once_and_in_order(backup, cluster):
 
 def test_a_lease_that_the_key_still_has_is_kept():
     had = Entry(key=b"k", value=b"old", lease=7)
-    living = Difference(wanted=had, present=Entry(key=b"k", value=b"new", lease=8, revision=3))
+    living = Difference(
+        in_backup=had, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
+    )
     assert (living.lease, living.loses_lease) == (8, False)
-    gone = Difference(wanted=had, present=None)
+    gone = Difference(in_backup=had, in_cluster=None)
     assert (gone.lease, gone.loses_lease) == (0, True)
 
 
 def test_a_lease_that_the_key_did_not_have_is_taken_off():
     present = Entry(key=b"k", value=b"same", lease=8, revision=3)
-    assert not as_wanted(Entry(key=b"k", value=b"same"), present)
-    assert as_wanted(Entry(key=b"k", value=b"same", lease=7), present)
-    assert Difference(wanted=Entry(key=b"k", value=b"same"), present=present).lease == 0
+    assert not matches_backup(Entry(key=b"k", value=b"same"), present)
+    assert matches_backup(Entry(key=b"k", value=b"same", lease=7), present)
+    assert Difference(in_backup=Entry(key=b"k", value=b"same"), in_cluster=present).lease == 0

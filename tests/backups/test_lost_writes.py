@@ -44,7 +44,7 @@ def test_only_lost_writes_are_found_and_no_newer_one_is_overwritten(
             assert key not in found
         elif cluster.get(key) == start.get(key):
             assert not found[key].changed
-            assert found[key].difference.wanted == former.get(key)
+            assert found[key].difference.in_backup == former.get(key)
         elif key in cluster:
             assert key not in found or found[key].changed
         if key in former and former[key] != start.get(key):

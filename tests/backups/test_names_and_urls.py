@@ -11,7 +11,7 @@ from etcdmesos.backups import manifest
 from etcdmesos.backups import manifest as m
 from etcdmesos.errors import BadUsage
 
-NAME = manifest.name_of("20261122T204500Z", manifest.origin_of("fw"), 3, 12)
+NAME = manifest.make_backup_name("20261122T204500Z", manifest.origin_of("fw"), 3, 12)
 
 MANIFEST = m.Manifest(
     name=NAME,
@@ -32,17 +32,17 @@ MANIFEST = m.Manifest(
 def test_a_name_tells_whose_and_when() -> None:
     assert manifest.origin_in(NAME) == manifest.origin_of("fw") != manifest.origin_of("other")
     assert taken_at(NAME) == 1795380300.0
-    assert manifest.stem(NAME + ".db", ".db") == NAME
+    assert manifest.backup_name_of_file(NAME + ".db", ".db") == NAME
 
 
 @pytest.mark.parametrize("file", ["x.db", "a-b-g1-e1.db", f"../{NAME}.db", f"{NAME}.db.part", ""])
 def test_other_files_are_none_of_ours(file: str) -> None:
-    assert manifest.stem(file, ".db") == ""
+    assert manifest.backup_name_of_file(file, ".db") == ""
 
 
 def test_no_other_name_is_made() -> None:
     with pytest.raises(ValueError, match="not the name of a backup"):
-        manifest.name_of("yesterday", manifest.origin_of("fw"), 1, 1)
+        manifest.make_backup_name("yesterday", manifest.origin_of("fw"), 1, 1)
 
 
 def test_a_manifest_comes_back_as_it_was() -> None:

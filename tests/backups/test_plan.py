@@ -3,13 +3,13 @@
 import pytest
 from attrs import evolve
 
-from etcdmesos.backups.browsing import Period, browse, excerpts
+from etcdmesos.backups.browsing import Period, browse, excerpts_for_period
 from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment
-from etcdmesos.backups.manifest import Branch, Catalogue, name_of, newest_first, origin_of
+from etcdmesos.backups.manifest import Branch, Catalogue, make_backup_name, newest_first, origin_of
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source
 from etcdmesos.units import iso
 from tests.backups.test_sources import manifest
 
@@ -33,7 +33,9 @@ class Store:
                 backup=source.base.name, revision=taken, first_revision=revision, at=since
             )
         for at in range(since, since + 100 * count, 100):
-            name = name_of(iso(at).replace("-", "").replace(":", ""), origin_of(cluster), 1, 1)
+            name = make_backup_name(
+                iso(at).replace("-", "").replace(":", ""), origin_of(cluster), 1, 1
+            )
             backup = evolve(
                 manifest(0), name=name, cluster_id=cluster, taken_at=at, revision=revision
             )
@@ -174,13 +176,13 @@ def test_the_log_is_found_without_its_backups(store):
     assert store.restored(Moment(time=1550)) == ("prod", 551)
 
     store.broken = [lost[-1].name]
-    with pytest.raises(Unsound, match=lost[-1].name):
+    with pytest.raises(DamagedBackup, match=lost[-1].name):
         store.plan()
     assert store.restored(refused=(lost[-1].name,)) == ("prod", 601)
 
     store.run("staging", 1000, 9, owner="staging")
     store.backups.clear()
-    assert store.repository().log_of_cluster("prod").reach(450) == 601
+    assert store.repository().log_of_cluster("prod").last_reachable_revision(450) == 601
 
 
 @pytest.mark.parametrize("busy", [True, False])
@@ -194,7 +196,7 @@ def test_the_cost_of_a_question_does_not_grow_with_the_history(busy):
             for moment in (Moment(time=time), Moment(revision=revision)):
                 assert store.restored(moment) == ("prod", revision)
         period = Period(since=Moment(time=end - 59))
-        [excerpt] = excerpts(store.repository(), origin_of("prod"), period)
+        [excerpt] = excerpts_for_period(store.repository(), origin_of("prod"), period)
         assert len(list(browse(excerpt, period, first=True))) == 60 * busy
         return store.listed
 

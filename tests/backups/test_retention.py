@@ -10,8 +10,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
-from etcdmesos.backups.retention import YOUNG, Keep, expired
+from etcdmesos.backups.manifest import (
+    Catalogue,
+    Manifest,
+    make_backup_name,
+    newest_first,
+    origin_of,
+)
+from etcdmesos.backups.retention import MIN_AGE_SECONDS, Keep, expired
 
 NOW = 1_795_000_000.0
 OURS, OTHERS = origin_of("ours"), origin_of("others")
@@ -23,7 +29,7 @@ def manifest(
     age: float, origin: str = OURS, number: int = 0, *, revision: int = 1, survivor: bool = False
 ) -> Manifest:
     return Manifest(
-        name=name_of("20261122T204500Z", origin, 1, number),
+        name=make_backup_name("20261122T204500Z", origin, 1, number),
         cluster="demo",
         cluster_id="",
         generation=1,
@@ -98,12 +104,16 @@ def test_the_period_starts_with_a_sound_backup_and_has_no_hole(keep: Keep, fault
 
 
 def test_what_was_left_unfinished_goes_once_a_newer_one_counts() -> None:
-    left = name_of("20261122T204500Z", OURS, 9, 9)
-    old = ((left, NOW - 2 * YOUNG),)
-    assert expired(catalogue(manifest(YOUNG), unfinished=old), Keep(count=9), OURS) == (left,)
-    assert expired(catalogue(manifest(3 * YOUNG), unfinished=old), Keep(count=9), OURS) == ()
+    left = make_backup_name("20261122T204500Z", OURS, 9, 9)
+    old = ((left, NOW - 2 * MIN_AGE_SECONDS),)
+    assert expired(catalogue(manifest(MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS) == (
+        left,
+    )
+    assert (
+        expired(catalogue(manifest(3 * MIN_AGE_SECONDS), unfinished=old), Keep(count=9), OURS) == ()
+    )
     assert expired(catalogue(unfinished=old), Keep(count=9), OURS) == ()
-    young = ((left, NOW - YOUNG / 2),)
+    young = ((left, NOW - MIN_AGE_SECONDS / 2),)
     assert expired(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
 
 
@@ -148,7 +158,7 @@ def test_whatever_lies_there_the_newest_the_young_and_others_stay(
         assert by_age[0].name not in gone
     for number, one in enumerate(by_age):
         age = NOW - one.taken_at
-        if age <= YOUNG or (keep.count and number < keep.count):
+        if age <= MIN_AGE_SECONDS or (keep.count and number < keep.count):
             assert one.name not in gone
         if keep.seconds is not None and age <= keep.seconds:
             assert one.name not in gone
@@ -173,9 +183,11 @@ def test_a_clock_that_was_behind_makes_nothing_old() -> None:
 
 def test_a_clock_that_is_ahead_makes_nothing_old() -> None:
     """Or the first scheduler on such a host would delete all but the newest."""
-    made = [manifest(DAY * 400 + n * YOUNG, number=99 - n, revision=99 - n) for n in range(48)]
-    assert expired(catalogue(*made), Keep(seconds=2.5 * DAY), OURS, 2 * YOUNG) == ()
-    gone = expired(catalogue(*made), Keep(seconds=DAY), OURS, 2 * YOUNG)
+    made = [
+        manifest(DAY * 400 + n * MIN_AGE_SECONDS, number=99 - n, revision=99 - n) for n in range(48)
+    ]
+    assert expired(catalogue(*made), Keep(seconds=2.5 * DAY), OURS, 2 * MIN_AGE_SECONDS) == ()
+    gone = expired(catalogue(*made), Keep(seconds=DAY), OURS, 2 * MIN_AGE_SECONDS)
     assert gone == tuple(one.name for one in reversed(made[24:]))
 
 
@@ -246,7 +258,11 @@ def test_run_after_every_backup_for_weeks_it_leaves_exactly_what_the_rules_keep(
         assert {one.name for one in stored} == {
             *(one.name for one in history if keep.seconds and one.name not in before[:-1]),
             *(one.name for one in history[-(keep.count or 1) :]),
-            *(one.name for one in history if now - one.taken_at <= max(YOUNG, keep.seconds or 0)),
+            *(
+                one.name
+                for one in history
+                if now - one.taken_at <= max(MIN_AGE_SECONDS, keep.seconds or 0)
+            ),
             *newest_of_periods(history, "%F %H", keep.hourly),
             *newest_of_periods(history, "%F", keep.daily),
             *newest_of_periods(history, "%G-%V", keep.weekly),
@@ -274,7 +290,7 @@ def test_a_period_never_keeps_less_than_counting_files(
     gone = expired(evolve(catalogue(*history), drills=drills), keep, OURS, interval=interval)
     assert not set(gone) & {
         *(backup.name for backup in counted[::-1][: keep.count or 0]),
-        *(m.name for m in history if NOW - m.taken_at <= max(YOUNG, keep.seconds or 0)),
+        *(m.name for m in history if NOW - m.taken_at <= max(MIN_AGE_SECONDS, keep.seconds or 0)),
         *newest_of_periods(sound, "%F %H", keep.hourly),
         *newest_of_periods(sound, "%F", keep.daily),
         *newest_of_periods(sound, "%G-%V", keep.weekly),

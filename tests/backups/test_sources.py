@@ -5,14 +5,20 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
+from etcdmesos.backups.manifest import (
+    Catalogue,
+    Manifest,
+    make_backup_name,
+    newest_first,
+    origin_of,
+)
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source, redact_source
 from etcdmesos.errors import BadUsage
 
 OURS, OTHERS = origin_of("ours"), origin_of("others")
-NAME = name_of("20261122T204500Z", OURS, 1, 4)
+NAME = make_backup_name("20261122T204500Z", OURS, 1, 4)
 
 
 @pytest.mark.parametrize(
@@ -71,15 +77,15 @@ def test_it_is_read_as_it_is_shown(source: Source) -> None:
 
 
 def test_no_secret_is_shown_of_what_was_given() -> None:
-    assert shown("https://me:planted@h/x?planted") == "https://***@h/x"
-    assert shown("hdfs://me@n/x") == "hdfs://me@n/x"
+    assert redact_source("https://me:planted@h/x?planted") == "https://***@h/x"
+    assert redact_source("hdfs://me@n/x") == "hdfs://me@n/x"
 
 
 def manifest(
     minute: int, origin: str = OURS, revision: int = 1, generation: int = 1, epoch: int = 1
 ) -> Manifest:
     return Manifest(
-        name=name_of(f"20261122T20{minute:02}00Z", origin, generation, epoch),
+        name=make_backup_name(f"20261122T20{minute:02}00Z", origin, generation, epoch),
         cluster="demo",
         cluster_id=f"{origin}-{generation}",
         generation=generation,
@@ -99,7 +105,9 @@ def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
 
 
 def choose(known, source, origin, refused=(), living=False):
-    request = Request(source=source, origin=origin, refused=refused, living=living, with_log=False)
+    request = Request(
+        source=source, origin=origin, refused=refused, into_running_cluster=living, with_log=False
+    )
     return plan_restore(RepositoryView(known), request).base
 
 
@@ -137,7 +145,7 @@ def test_a_broken_manifest_is_passed_over_only_for_one_that_is_newer() -> None:
     """Its name says the generation and the scheduler, which a clock does not change."""
     older, newer = manifest(50, epoch=1), manifest(10, epoch=2, revision=5)
     assert choose(catalogue(newer, broken=(older.name,)), Source(), OURS) == newer
-    with pytest.raises(Unsound, match=newer.name):
+    with pytest.raises(DamagedBackup, match=newer.name):
         choose(catalogue(older, broken=(newer.name,)), Source(), OURS)
 
 
@@ -152,7 +160,7 @@ def test_a_broken_manifest_is_not_passed_over() -> None:
     """Nobody would know that something newer was there."""
     older, newer = manifest(1), manifest(2)
     known = catalogue(older, broken=(newer.name,))
-    with pytest.raises(Unsound) as caught:
+    with pytest.raises(DamagedBackup) as caught:
         choose(known, Source(), OURS)
     assert caught.value.name == newer.name
     assert choose(known, Source(), OURS, (newer.name,)) == older

@@ -15,16 +15,26 @@ from etcdmesos.adapters.backups.change_log.log_clock import SETTLE, LogClock
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.backups.changes import Change, Missed, Revision, Users
+from etcdmesos.backups.changes import Change, Revision, RevisionCompacted, Users
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source
-from etcdmesos.change_log.controller import BACKLOG, MOST_SEGMENTS, controller
-from etcdmesos.change_log.model import Follower, RequestBackup, Situation, StoreSegment, Watched
+from etcdmesos.change_log.controller import (
+    MAX_BACKLOG_REVISIONS,
+    MAX_SEGMENTS_PER_BACKUP,
+    controller,
+)
+from etcdmesos.change_log.model import (
+    Follower,
+    MemberToWatch,
+    RequestBackup,
+    Situation,
+    StoreSegment,
+)
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.context import with_fields
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, TimerFired
 from tests.cluster import backed_up
 
@@ -61,7 +71,7 @@ class Watch:
         if not self.etcd.up:
             raise EtcdMesosError("no connection")
         if self.after < self.etcd.compacted:
-            raise Missed("compacted")
+            raise RevisionCompacted("compacted")
         self.send()
         ttls = self.etcd.ttls
         self.ttls.ask(lambda leases: {lease: ttls[lease] for lease in leases if lease in ttls}, 0)
@@ -139,13 +149,15 @@ class Site:
         situation = Situation(
             public_keys=self.public_keys,
             cluster_id=etcd.cluster_id,
-            member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
+            member=MemberToWatch(name="m", client_url="u", revision=etcd.revision)
+            if etcd.up
+            else None,
             serving=etcd.up and self.now >= self.serving_from,
             base=next(ours, None),
             previous=next(ours, None),
             closed_at=self.closed_at,
         )
-        told = changed(self.follower, {"situation": situation})
+        told = with_fields(self.follower, {"situation": situation})
         step = controller().step(told, event, self.now)
         self.follower = step.model
         for command in step.commands:
@@ -180,7 +192,7 @@ class Site:
         """The revision that the target alone restores; what it has must be etcd's history."""
         backup = backup or self.backups[0]
         log = self.repository(keys).log_of_cluster(backup.cluster_id)
-        last = log.reach(backup.revision)
+        last = log.last_reachable_revision(backup.revision)
         read = [one.changes for one in log.revisions(backup.revision, last)]
         written = (etcd or self.etcd).revisions[backup.revision - 1 : last - 1]
         assert read == [one.changes for one in written]
@@ -286,7 +298,7 @@ def test_a_read_that_is_reported_before_an_earlier_store_shows_no_gap(site):
 def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
-    site.write(BACKLOG + 1 if cause == "backlog" else 50)
+    site.write(MAX_BACKLOG_REVISIONS + 1 if cause == "backlog" else 50)
     site.etcd.compacted = site.etcd.revision - 10 if cause == "compaction" else 0
     site.run(20, writes_per_tick=1)
     site.run(10)
@@ -301,7 +313,7 @@ def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
     site.run(10)
     before, site.obliges = site.etcd.revision, False
     site.start_scheduler()
-    site.write(BACKLOG + 1)
+    site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(20, writes_per_tick=1)
     assert site.plan(Source()).revision == before
     [resumed] = [one for one in site.segments() if "-resumed" in one.name]
@@ -316,7 +328,7 @@ def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
     site.run(10)
     before, site.obliges = site.etcd.revision, False
     site.following.stop_watch()
-    site.write(BACKLOG + 1)
+    site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(TICK, writes_per_tick=1)
     site.write(3)
     site.following.store_rest()
@@ -345,7 +357,7 @@ def test_requests_for_a_backup_slow_down(site):
 
 
 def test_a_long_log_leads_to_a_new_backup(site):
-    site.follower = changed(site.follower, {"segments": MOST_SEGMENTS - 1})
+    site.follower = with_fields(site.follower, {"segments": MAX_SEGMENTS_PER_BACKUP - 1})
     site.run(30, writes_per_tick=1)
     assert site.requests == 1
 
@@ -521,7 +533,7 @@ def restored(site, wanted):
     for time in wanted:
         with suppress(NoSuchBackup):
             plan = plan_restore(repository, Request(source=Source(at=Moment(time=time))))
-            assert (plan.at, plan.stepped) == (time, False)
+            assert (plan.at, plan.time_uncertain) == (time, False)
             found[time] = plan.revision
     return found
 
@@ -552,7 +564,7 @@ def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
     site.clock_error = 0
     uncertain = moments(site, SETTLE - 20, every=20)
     assert restored(site, uncertain) == {}
-    assert site.plan(Source()).stepped
+    assert site.plan(Source()).time_uncertain
     moments(site, 60)
     site.back_up()
     wanted = moments(site, 20)

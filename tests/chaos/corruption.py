@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import define, field
 
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX
 
 FLIPPED = "flipped-"
 """The prefix of the keys whose values are changed.  Clients use none of them."""
@@ -66,8 +66,10 @@ class Corruption:
 
     def wrong_backups(self, backups: Path) -> Iterator[str]:
         """A backup counts once its manifest exists."""
-        for snapshot in sorted(backups.rglob(f"*{SNAPSHOT}")):
-            if snapshot.with_name(snapshot.name.removesuffix(SNAPSHOT) + MANIFEST).exists():
+        for snapshot in sorted(backups.rglob(f"*{SNAPSHOT_SUFFIX}")):
+            if snapshot.with_name(
+                snapshot.name.removesuffix(SNAPSHOT_SUFFIX) + MANIFEST_SUFFIX
+            ).exists():
                 content = snapshot.read_bytes()
                 for member in sorted(one for one in self.flipped if wrong_value(one) in content):
                     yield f"the backup {snapshot.name} has the wrong value of {member}"

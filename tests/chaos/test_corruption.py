@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX
 from etcdmesos.cluster.reason import Code, Reason
 from tests.chaos.corruption import Corruption, flip, right_value, wrong_value
 
@@ -46,11 +46,11 @@ def test_a_run_without_comparisons_is_a_violation(tmp_path: Path) -> None:
 
 
 def test_a_backup_with_the_wrong_value_is_a_violation_once_it_counts(tmp_path: Path) -> None:
-    snapshot, corruption = tmp_path / f"backup{SNAPSHOT}", compared("etcd-1")
+    snapshot, corruption = tmp_path / f"backup{SNAPSHOT_SUFFIX}", compared("etcd-1")
     snapshot.write_bytes(b"a" + right_value("etcd-1") + b"b")
     flip(snapshot, "etcd-1")
     assert snapshot.read_bytes() == b"a" + wrong_value("etcd-1") + b"b"
     assert not list(corruption.wrong_backups(tmp_path))
-    (tmp_path / f"backup{MANIFEST}").touch()
+    (tmp_path / f"backup{MANIFEST_SUFFIX}").touch()
     [said] = corruption.wrong_backups(tmp_path)
     assert "has the wrong value of etcd-1" in said

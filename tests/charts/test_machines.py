@@ -10,7 +10,7 @@ from typing import Any, get_args
 import pytest
 
 from etcdmesos.cluster.decisions import NONE, Decision, Machine
-from etcdmesos.cluster.member_steps import MEMBER, MemberEvent, advance
+from etcdmesos.cluster.member_steps import MEMBER, MemberEvent, advance_member
 from etcdmesos.cluster.reseed import decisions as of_a_reseed
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore import decisions as of_a_restore
@@ -76,7 +76,7 @@ def test_the_life_of_a_learner() -> None:
     learner, steps = member(), []
     events: tuple[MemberEvent, ...] = ("launched", "started", "started", "seen_voting", "started")
     for event in events:
-        learner = advance(learner, event)
+        learner = advance_member(learner, event)
         steps.append((learner.step, learner.role))
     assert steps == [
         (Step.LAUNCHING, Role.LEARNER),
@@ -86,14 +86,14 @@ def test_the_life_of_a_learner() -> None:
         (Step.VOTER, Role.VOTER),
     ]
     with pytest.raises(IllegalEvent, match="starts without data only once"):
-        advance(learner, "launched")
+        advance_member(learner, "launched")
 
 
 def test_a_member_that_is_not_removed_after_all() -> None:
     """It goes on as a voter if it ever served, and else is still waited for."""
     served, never = member(Step.VOTER, "00000000000000ab"), member(Step.JOINING)
     for before in (served, never):
-        assert advance(advance(before, "removal_begun"), "removal_given_up") == before
+        assert advance_member(advance_member(before, "removal_begun"), "removal_given_up") == before
 
 
 def test_controllers_of_several_threads_fire_at_once() -> None:

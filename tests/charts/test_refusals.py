@@ -8,7 +8,7 @@ import yaml
 
 from etcdmesos.errors import BadChart
 from etcdmesos.statemachine.chart import Chart
-from etcdmesos.statemachine.controller import Controller, defined_in
+from etcdmesos.statemachine.controller import Controller, functions_defined_in
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, parse
 from etcdmesos.statemachine.step import Command, Event
 
@@ -261,7 +261,7 @@ def test_a_name_that_two_modules_have_is_not_taken():
         for name in names.split():
             exec(f"def {name}(context): return context", vars(module))  # noqa: S102
             getattr(module, name).__module__ = module.__name__
-    assert set(defined_in(lamps, lights)) == {"strike", "ask"}
+    assert set(functions_defined_in(lamps, lights)) == {"strike", "ask"}
 
 
 def test_a_final_state_has_no_way_out():

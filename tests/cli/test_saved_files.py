@@ -28,7 +28,7 @@ from etcdmesos.adapters.certificates.authority import (
     public_pem,
 )
 from etcdmesos.adapters.certificates.identity import of_files
-from etcdmesos.certificates.contents import DAY, of_application, of_member
+from etcdmesos.certificates.contents import DAY, client_contents, member_contents
 from etcdmesos.cli import ctl, proxy
 from etcdmesos.cli.flags import parse as parse_flags
 from etcdmesos.cli.flags import to_config
@@ -101,7 +101,7 @@ def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said
     """Once a day, however often it is used and read; one of a year more than a month ahead."""
     authority = parse(tmp_path, *still_good()).certificates.authority
     until = time.time() + days * DAY
-    issued = authority.issue(of_application("shop", until - 365 * DAY, 365 * DAY))
+    issued = authority.issue(client_contents("shop", until - 365 * DAY, 365 * DAY))
     path = tmp_path / "shop.crt"
     path.write_bytes(issued.certificate)
     (tmp_path / "shop.key").write_bytes(issued.key)
@@ -165,7 +165,7 @@ def test_files_that_are_not_there(tmp_path) -> None:
 
 
 def member(*places: str):
-    return of_member(framework="f", member="m", places=places, now=time.time(), lifetime=DAY)
+    return member_contents(framework="f", member="m", hosts=places, now=time.time(), lifetime=DAY)
 
 
 def name(text: str) -> x509.Name:
@@ -371,7 +371,7 @@ def test_a_header_with_its_name(tmp_path) -> None:
 def certified(folder: Path, *, as_user: bool = False) -> list[str]:
     """The flags of a proxy with a certificate of its own."""
     authority = parse(folder, MADE.certificate, MADE.key).certificates.authority
-    issued = authority.issue(of_application("shop", time.time(), DAY, as_user=as_user))
+    issued = authority.issue(client_contents("shop", time.time(), DAY, as_user=as_user))
     (folder / "own.crt").write_bytes(issued.certificate)
     (folder / "own.key").write_bytes(issued.key)
     files = {"ca-cert-file": "ca.crt", "cert-file": "own.crt", "key-file": "own.key"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, origin_of
+from etcdmesos.backups.manifest import Catalogue, Manifest, make_backup_name, origin_of
 from etcdmesos.protocol.orders import BackupReport, Means, Sending, UploadTarget
 
 READ_AT = 1_795_000_000.0
@@ -16,7 +16,7 @@ WAY = UploadTarget(means=Means.PUT, parts=("http://planted",), part_bytes=1 << 4
 def name_at(age: float, origin: str = ORIGIN) -> str:
     """Of the backup begun that many seconds before."""
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(READ_AT - age))
-    return name_of(stamp, origin, 1, 1)
+    return make_backup_name(stamp, origin, 1, 1)
 
 
 def manifest(name: str, age: float = 0.0) -> Manifest:

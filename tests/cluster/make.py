@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.record import (
     Role,
     Step,
 )
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.restore import CompletedRestore
 from etcdmesos.cluster.state.settings import Artifacts, Restorer, Settings
 from etcdmesos.etcd.members import ListedMember, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
@@ -212,9 +212,9 @@ def record(*members: Member, size: int = 3, **changes: Any) -> Record:
     return evolve(made, **changes)
 
 
-def restored(generation: int, member: str, **changes: Any) -> Restored:
+def restored(generation: int, member: str, **changes: Any) -> CompletedRestore:
     """What a record tells of a restore that made `member` the first of its `generation`."""
-    told = Restored(
+    told = CompletedRestore(
         generation=generation,
         at=1.0,
         source="a",

@@ -8,7 +8,7 @@ from typing import Any
 from etcdmesos.change_log.model import DiscardChanges, StoreSegment
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
+from etcdmesos.cluster.state.record import Leftover, Member, MembershipChange, Origin, Record
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import Restore
 from etcdmesos.protocol.orders import (
@@ -20,8 +20,8 @@ from etcdmesos.protocol.orders import (
     Discard,
     ReseedOrder,
     Seed,
+    command_type_name,
     decode,
-    name_of,
 )
 from etcdmesos.statemachine.step import Command
 
@@ -98,7 +98,7 @@ def leftover(recorded: Leftover) -> str:
     return f"{recorded.task.id}({', '.join(filter(None, (state, *more)))})"
 
 
-def change(recorded: Change) -> str:
+def change(recorded: MembershipChange) -> str:
     """The change in flight; a member we never knew goes by etcd's id."""
     return f"to {recorded.kind.value} {recorded.member or recorded.id}"
 
@@ -133,14 +133,14 @@ def restore(recorded: Restore) -> str:
 def _order(message: c.SendMessage) -> str:
     order = decode(message.data)
     if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
-        return f"order {order.epoch} {name_of(type(order))} {order.task_id}@{message.agent_id}"
+        return f"order {order.epoch} {command_type_name(type(order))} {order.task_id}@{message.agent_id}"
     if isinstance(order, Discard):
         before = f" before {order.before}" if order.before else ""
         return f"order {order.epoch} discard{before} {order.task_id}@{message.agent_id}"
     assert isinstance(order, ReseedOrder)
     more = f" {order.snapshot_sha256} as {order.token}" if isinstance(order, Seed) else ""
     task = f"{order.task_id}@{message.agent_id}"
-    return f"order {order.epoch}.{order.generation} {name_of(type(order))} {task}{more}"
+    return f"order {order.epoch}.{order.generation} {command_type_name(type(order))} {task}{more}"
 
 
 def _launch(launch: c.Launch) -> str:

@@ -36,7 +36,7 @@ from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
-from etcdmesos.mesos.resources import Resource, as_volume, reserved
+from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
@@ -224,7 +224,7 @@ class Stage(
         names = [f"etcd-{n}" for n in range(1, size + 1)]
         for line in ("record none", "subscribed fw-1", "state"):
             self.play(line)
-        if self.model.endings.looking_since is not None and what != "looking":
+        if self.model.endings.reading_since is not None and what != "looking":
             self.play("catalogue")
         if what not in ("looking", "connected"):
             self.play("offers " + " ".join("abcdefg"[:size]))
@@ -343,7 +343,9 @@ class Stage(
         assert self.model is not None
         if self.model.under_way(c.ReadMasterState) and not self.model.store.rebuilding:
             self.feed(
-                e.MasterStateRead(state=make.master_state(), subscription=self.model.mesos.number),
+                e.MasterStateRead(
+                    state=make.master_state(), subscription=self.model.mesos.subscription_number
+                ),
                 quiet=True,
             )
         subscribed = e.Subscribed(
@@ -531,7 +533,7 @@ class Stage(
         ours = self.model.record.framework_id
         texts = {ours: ""} if ours and "hidden" not in options else {}
         texts |= _options(option for option in options if option != "hidden")
-        asked = int(texts.pop("asked", self.model.mesos.number))
+        asked = int(texts.pop("asked", self.model.mesos.subscription_number))
         outstanding = int(texts.pop("outstanding", "0"))
         others = {name: tuple(filter(None, tasks.split(","))) for name, tasks in texts.items()}
         launches = [x for x in self.asked if isinstance(x, c.Launch)]
@@ -564,7 +566,7 @@ class Stage(
         assert self.settings.volumes is not None
         claim = self.model.record.claim_of(member)
         disk = Resource(name="disk", amount=self.settings.volumes.size, tags={"role": "*"})
-        return as_volume(reserved([disk], claim, self.settings.role, "")[0], claim, "")
+        return as_volume(as_reserved([disk], claim, self.settings.role, "")[0], claim, "")
 
     def do_rescind(self, offer_id: str) -> None:
         self.feed(e.OfferRescinded(offer_id=offer_id), offer_id)
@@ -664,7 +666,7 @@ class Stage(
 
     def _agent_of(self, task_id: str) -> str:
         assert self.model is not None
-        owner = self.model.record.holder(task_id)
+        owner = self.model.record.member_or_leftover_of_task(task_id)
         return "z" if owner is None else owner.agent_id
 
     # What people look at

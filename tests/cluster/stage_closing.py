@@ -27,7 +27,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.codec import encode as encode_record
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.restore import of_a_restore
+from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.protocol.orders import Sending, encode
 from etcdmesos.statemachine.step import Command, Event
@@ -198,7 +198,7 @@ class ClosingDirectives:
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         plan = plan_restore(RepositoryView(catalogue, ChangeLog(self._target())), Request())
         users = plan.base.users.revision if plan.base.users else "unknown"
-        found = f"revision {plan.log.reach(plan.base.revision)}, users {users}"
+        found = f"revision {plan.log.last_reachable_revision(plan.base.revision)}, users {users}"
         writes = "rejects" if self.etcd.raised else "takes"
         mark = "closed" if plan.closed else "not closed"
         self.say(f"the target has {found}, {mark}; etcd {writes} writes")
@@ -212,4 +212,4 @@ class ClosingDirectives:
     def do_last_restore(self) -> None:
         """What the status says about it, by the stored record."""
         assert self.model is not None
-        self.say(of_a_restore(decode(encode_record(self.model.record)).restores[-1]))
+        self.say(describe_restore(decode(encode_record(self.model.record)).restores[-1]))

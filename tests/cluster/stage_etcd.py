@@ -9,7 +9,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.hashes import DataHash, Position
-from etcdmesos.etcd.members import UNKNOWN, Alarm, Fsyncs, ListedMember, MemberList
+from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm, Fsyncs, ListedMember, MemberList
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
@@ -199,7 +199,10 @@ class Etcd:
         kinds = ("corrupt", "nospace")
         return tuple(
             sorted(
-                Alarm(UNKNOWN if member == "unknown" else make.member_id(member), kind.upper())
+                Alarm(
+                    UNKNOWN_MEMBER_ID if member == "unknown" else make.member_id(member),
+                    kind.upper(),
+                )
                 for kind in kinds
                 for member in self.options.get(kind, "").split(",")
                 if member

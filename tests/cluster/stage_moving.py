@@ -9,7 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.requests.move import dry_run_of_move_out
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.migration import command_line
+from etcdmesos.cluster.status.migration import external_start_command
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, V2Api
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make, short
@@ -115,7 +115,7 @@ class MovingDirectives:
     def do_command(self) -> None:
         """What the operator is to run outside."""
         assert self.model is not None
-        self.say(f"command: {command_line(self.model)}")
+        self.say(f"command: {external_start_command(self.model)}")
 
     def do_started_outside(self, name: str) -> None:
         """He has: it is up, and has told its name and addresses."""

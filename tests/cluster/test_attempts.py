@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.placement import Attempts
+from etcdmesos.cluster.state.placement import AddAttempts
 from tests.cluster import make
 
 SETTINGS = make.settings(retry_first=2.0, retry_most=100.0)
@@ -11,9 +11,9 @@ SETTINGS = make.settings(retry_first=2.0, retry_most=100.0)
 
 def waits(count: int, lasting: float) -> list[float]:
     """How long is waited after each of `count` failures, of attempts that last so long."""
-    attempts, now, found = Attempts(), 1000.0, []
+    attempts, now, found = AddAttempts(), 1000.0, []
     for _ in range(count):
-        attempts = attempts.failing(Reason(Code.ALL_MEMBERS_DIED), SETTINGS, now)
+        attempts = attempts.after_failure(Reason(Code.ALL_MEMBERS_DIED), SETTINGS, now)
         found.append(attempts.until - now)
         now = attempts.until + lasting
     return found

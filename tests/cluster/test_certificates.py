@@ -11,7 +11,7 @@ from etcdmesos.certificates.contents import DAY, members_name
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
 from etcdmesos.cluster.requests.move import move_out_blocker
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.rollout.undo import OTHER_FLAGS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
@@ -145,7 +145,7 @@ def test_another_authority_is_something_new_for_members(stage) -> None:
 
     def outdated_with(*authorities):
         tls = TlsSettings(lifetime=DAY, authorities=authorities)
-        return outdated(evolve(stage.model, settings=evolve(stage.model.settings, tls=tls)))
+        return outdated_voters(evolve(stage.model, settings=evolve(stage.model.settings, tls=tls)))
 
     assert outdated_with() == {}
     assert outdated_with("old", "new")["etcd-1"] == ("authority none -> old new",)
@@ -203,7 +203,7 @@ def test_a_scheduler_without_certificates_does_not_end_the_way_to_tls() -> None:
         for line in ("start", "record stored", "subscribed fw-1", "state"):
             stage.play(line)
         assert {m.certified for m in stage.model.record.members} == {settings.tls is not None}
-    assert outdated(stage.model) == dict.fromkeys(gang.split(), ("tls optional -> only",))
+    assert outdated_voters(stage.model) == dict.fromkeys(gang.split(), ("tls optional -> only",))
 
 
 @pytest.mark.parametrize("optional", [True, False])

@@ -11,11 +11,11 @@ from etcdmesos.etcd.members import Fsyncs
 def after(*milliseconds: float | None) -> Disk:
     """A disk with a million fast fsyncs behind it, then ten for each reading (None: no fsync)."""
     count, seconds = 1_000_000, 1000.0
-    disk = Disk().seeing(Fsyncs(count=count, seconds=seconds), 0.0)
+    disk = Disk().with_reading(Fsyncs(count=count, seconds=seconds), 0.0)
     for each in milliseconds:
         if each is not None:
             count, seconds = count + 10, seconds + each / 100
-        disk = disk.seeing(Fsyncs(count=count, seconds=seconds), disk.read_at)
+        disk = disk.with_reading(Fsyncs(count=count, seconds=seconds), disk.next_read_at)
     return disk
 
 
@@ -45,6 +45,6 @@ def test_the_latency_is_that_of_the_last_minute() -> None:
 
 def test_a_restart_of_etcd_is_no_measurement() -> None:
     """Its totals begin at zero again."""
-    disk = after(*[200] * 6).seeing(Fsyncs(count=5, seconds=1.0), 100.0)
+    disk = after(*[200] * 6).with_reading(Fsyncs(count=5, seconds=1.0), 100.0)
     assert disk.slow
-    assert disk.seeing(Fsyncs(count=10, seconds=2.0), 110.0).latency == pytest.approx(0.2)
+    assert disk.with_reading(Fsyncs(count=10, seconds=2.0), 110.0).latency == pytest.approx(0.2)

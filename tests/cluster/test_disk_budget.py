@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.config.member_disk import quota
 from etcdmesos.etcd.disk_budget import MEBIBYTE
@@ -38,9 +38,9 @@ def test_status_warns_as_soon_as_a_reseed_would_not_fit():
     model, now = staged("given healthy")
 
     def warnings(mebibytes):
-        view = model.view("etcd-2")
+        view = model.member_view("etcd-2")
         view = evolve(view, latest=evolve(view.latest, db_size=mebibytes * MEBIBYTE))
-        grown = evolve(model, views={**model.views, "etcd-2": view})
+        grown = evolve(model, member_views={**model.member_views, "etcd-2": view})
         found = findings(grown, assess(grown, now), now)
         return [finding.text for finding in found if finding.kind is FindingKind.RESEED_SPACE]
 
@@ -58,4 +58,4 @@ def test_a_running_cluster_keeps_the_default_quota_of_an_earlier_version(earlier
     )
     kinds = [finding.kind for finding in findings(model, assess(model, now), now)]
     assert kinds == ([] if kept else [FindingKind.QUOTA])
-    assert bool(outdated(model)) is not kept
+    assert bool(outdated_voters(model)) is not kept

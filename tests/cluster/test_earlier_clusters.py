@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Branch
-from etcdmesos.cluster.queries.revisions import BUMP
+from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from tests.cluster import backed_up, make
@@ -71,10 +71,10 @@ def test_the_operator_can_restore_without_a_restart():
 
 
 def test_an_older_backup_is_restored_above_the_revisions_of_the_newest():
-    stage = show(staged(), revision=BUMP + 50)
+    stage = show(staged(), revision=REVISION_BUMP + 50)
     stage.play("restore\ntick 1\nchecked 900")
     restore = stage.stored.restore
-    assert restore.point.revision + restore.bump == 2 * BUMP + 50
+    assert restore.point.revision + restore.bump == 2 * REVISION_BUMP + 50
 
 
 @pytest.mark.parametrize("newest", [NAME, backed_up.name_at(1, EARLIER), backed_up.name_at(1)])

@@ -8,7 +8,7 @@ from attrs import evolve
 from etcdmesos.certificates.contents import DAY
 from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import TlsSettings, VolumeSettings
@@ -104,7 +104,7 @@ def test_the_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> Non
     assert story.renewals() == set(story.names)
     story.reports(evolve(ENDING, own_until=30 * DAY))
     assert f"valid only until {DATE}: run etcd-mesos-ctl rollout start" in story.warnings()
-    assert list(outdated(story.model)) == story.names
+    assert list(outdated_voters(story.model)) == story.names
     story.reports(LASTING, "etcd-1", "etcd-2")
     assert "loaded by etcd-3 is" in story.warnings()
     story.reports(LASTING, "etcd-3")
@@ -116,7 +116,7 @@ def test_a_rollout_trusts_the_member_rather_than_the_record() -> None:
     story = Story(tls=NEW)
     story.reports(LASTING)
     story.reports(ENDING, "etcd-2")
-    assert list(outdated(story.model)) == ["etcd-2"]
+    assert list(outdated_voters(story.model)) == ["etcd-2"]
 
 
 @pytest.mark.parametrize("launched_with", [OLD, NEW])

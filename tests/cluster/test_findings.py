@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quota import backup_size_blocker
-from etcdmesos.cluster.state.elections import RISES, WINDOW, Terms
+from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES, TermHistory
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import VolumeSettings
-from etcdmesos.cluster.status.findings import BEHIND, FindingKind, findings
-from etcdmesos.etcd.members import UNKNOWN, Alarm
+from etcdmesos.cluster.status.findings import MAX_APPLY_LAG_ENTRIES, FindingKind, findings
+from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
@@ -65,10 +65,12 @@ def test_an_alarm_of_nobody_knows_whom(others: str, member: str, subject: str) -
     """Where etcd has users, a member that does not know our token says no more than that there is
     one; the others may."""
     model, now = staged(f"given healthy\n{ALL}{others}\ntick 3")
-    view = model.view("etcd-2")
+    view = model.member_view("etcd-2")
     assert view.latest is not None
-    latest = evolve(view.latest, alarms=(Alarm(UNKNOWN, "NOSPACE"),))
-    model = evolve(model, views={**model.views, "etcd-2": evolve(view, latest=latest)})
+    latest = evolve(view.latest, alarms=(Alarm(UNKNOWN_MEMBER_ID, "NOSPACE"),))
+    model = evolve(
+        model, member_views={**model.member_views, "etcd-2": evolve(view, latest=latest)}
+    )
     [finding] = findings(model, assess(model, now), now)
     assert (finding.kind, finding.member) == (FindingKind.NOSPACE, member)
     assert finding.text.startswith(f"{subject} has raised NOSPACE")
@@ -99,12 +101,12 @@ def test_of_a_healthy_cluster_nothing_is_found() -> None:
 def test_a_member_far_behind_is_found_though_it_applies() -> None:
     """It moves, and is further behind than etcd itself puts up with."""
     model, now = staged("given healthy\ntick 10")
-    latest = model.view("etcd-2").latest
+    latest = model.member_view("etcd-2").latest
     assert latest is not None
-    for lag, wrong in ((BEHIND, False), (BEHIND + 1, True)):
+    for lag, wrong in ((MAX_APPLY_LAG_ENTRIES, False), (MAX_APPLY_LAG_ENTRIES + 1, True)):
         slow = evolve(latest, commit_index=99999, applied_index=99999 - lag)
-        views = {**model.views, "etcd-2": evolve(model.view("etcd-2"), latest=slow)}
-        other = evolve(model, views=views)
+        views = {**model.member_views, "etcd-2": evolve(model.member_view("etcd-2"), latest=slow)}
+        other = evolve(model, member_views=views)
         kinds = [f.kind for f in findings(other, assess(other, now), now) if f.member == "etcd-2"]
         assert kinds == ([FindingKind.STUCK_APPLIED_INDEX] if wrong else [])
 
@@ -138,18 +140,20 @@ def test_terms_flap_when_they_rose_often_within_the_window(
     readings: list[tuple[float, int]],
 ) -> None:
     """Against the same counted simply, over all that was ever seen."""
-    terms, now, term, all_rises = Terms(), 0.0, 0, []
+    terms, now, term, all_rises = TermHistory(), 0.0, 0, []
     for wait, rise in readings:
         now, before, term = now + wait, term, term + rise
-        terms = terms.seeing(term, now)
+        terms = terms.with_term(term, now)
         all_rises += [now] * (term - before) if before else []
-        assert terms.flapping(now) is (sum(now - at <= WINDOW for at in all_rises) > RISES)
+        assert terms.is_flapping(now) is (
+            sum(now - at <= FLAPPING_WINDOW_SECONDS for at in all_rises) > MAX_TERM_RISES
+        )
 
 
 def test_a_term_that_goes_back_says_nothing() -> None:
     """A member that lags behind names an older term."""
-    terms = Terms().seeing(5, 0.0).seeing(3, 1.0).seeing(5, 2.0)
-    assert terms == Terms().seeing(5, 0.0)
+    terms = TermHistory().with_term(5, 0.0).with_term(3, 1.0).with_term(5, 2.0)
+    assert terms == TermHistory().with_term(5, 0.0)
 
 
 def test_a_restart_explains_elections() -> None:

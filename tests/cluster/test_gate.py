@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.invariants.step import check
-from etcdmesos.cluster.membership.removal import forget
+from etcdmesos.cluster.invariants.step import check_invariants
+from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety import acts, gate
@@ -66,7 +66,7 @@ def test_a_new_leftover_does_not_displace_an_old_one() -> None:
     old = tuple(expired(stage, number, revision=6) for number in range(10, 40))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
     corrupt = evolve(model.record.members[1], corrupt=True, sandbox="/sandbox")
-    after = forget(Context(model=model, event=TimerFired(), now=stage.now), corrupt)
+    after = remove_from_record(Context(model=model, event=TimerFired(), now=stage.now), corrupt)
     assert after.model.record.leftovers[:-1] == old
 
 
@@ -95,7 +95,7 @@ def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
     assert not any(gate.allows(stage.model, acts.StopTask.of(task), stage.now) for task in tasks)
     kills = tuple(Kill(task_id=task.id, agent_id=task.agent_id) for task in tasks)
     with pytest.raises(InvariantBroken, match="would be killed"):
-        check(stage.model, Step(model=stage.model, commands=kills))
+        check_invariants(stage.model, Step(model=stage.model, commands=kills))
 
 
 def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
@@ -109,7 +109,7 @@ def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
     assert gate.allows(model, acts.DeleteOldBackup(other), stage.now)
     assert not gate.allows(model, acts.DeleteOldBackup(undoing), stage.now)
     with pytest.raises(InvariantBroken, match="undoes a restore"):
-        check(model, Step(model=model, commands=(DeleteBackup(name=undoing),)))
+        check_invariants(model, Step(model=model, commands=(DeleteBackup(name=undoing),)))
 
 
 HELD_SURVIVOR = (

@@ -8,12 +8,12 @@ from attrs import evolve
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ProbeMember, Teardown
-from etcdmesos.cluster.state.model import KillAsked, MemberView, Model
-from etcdmesos.cluster.state.record import Change, ChangeKind, Record, Step
-from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.model import MemberView, Model, PendingKill
+from etcdmesos.cluster.state.record import ChangeKind, MembershipChange, Record, Step
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.history import history_of
-from etcdmesos.cluster.status.verdict import verdict, verdict_news
+from etcdmesos.cluster.status.verdict import verdict, verdict_history
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Step as Taken
 from tests.cluster import make
@@ -46,7 +46,9 @@ def test_answers_about_former_members_are_no_news(state: TaskState) -> None:
     """Mesos is asked for them four times a minute while their volumes are left."""
     answer = e.TaskUpdated(status=make.status("etcd-1-1", state))
     assert told(answer) == []
-    stray = evolve(START, kills={"etcd-1-1": KillAsked(agent_id="a", executor_id="etcd-1-1")})
+    stray = evolve(
+        START, pending_kills={"etcd-1-1": PendingKill(agent_id="a", executor_id="etcd-1-1")}
+    )
     assert told(answer, stray) == [(HistoryKind.TASK, f"etcd-1-1 is {state.value}", False)]
 
 
@@ -86,7 +88,7 @@ def test_a_failed_probe_is_no_happening_and_another_failure_is() -> None:
 
 def test_members_and_changes_are_told_as_the_record_has_them() -> None:
     one = make.member(1, "a")
-    begun = Change(kind=ChangeKind.REMOVE, member=one.name, id="a1", generation=1)
+    begun = MembershipChange(kind=ChangeKind.REMOVE, member=one.name, id="a1", generation=1)
     before = evolve(START.record, members=(one,))
     removing = evolve(before, members=(evolve(one, step=Step.REMOVING),), change=begun)
     over = evolve(removing, change=None)
@@ -112,9 +114,9 @@ def test_an_outage_is_reported_once_though_the_phase_stays() -> None:
     before = stage.model
     stage.play("etcd etcd-2 leader=none progress=lost\ntick 20")
     assert stage.model.phase == before.phase
-    (lost,) = verdict_news(before, stage.model, stage.now)
+    (lost,) = verdict_history(before, stage.model, stage.now)
     assert (lost.about["state"], lost.about["serving"], lost.warning) == ("down", False, True)
-    assert list(verdict_news(stage.model, stage.model, stage.now)) == []
+    assert list(verdict_history(stage.model, stage.model, stage.now)) == []
 
 
 @pytest.mark.parametrize(
@@ -146,7 +148,9 @@ def test_another_leader_is_told_once() -> None:
 
     def said(model: Model, member: str, leader: str, term: int) -> tuple[Model, list[str]]:
         health = make.health(member, leader, term=term, cluster_id=record.cluster_id)
-        after = evolve(model, views={**model.views, member: MemberView(latest=health)})
+        after = evolve(
+            model, member_views={**model.member_views, member: MemberView(latest=health)}
+        )
         told = history_of(e.TimerFired(), model, Taken(model=after), 1.0)
         return after, [one.text for one in told]
 
@@ -173,7 +177,7 @@ def test_a_reseed_is_told_stage_by_stage_and_with_what_may_be_missing() -> None:
     )
     later = evolve(lost, reseed=seeding)
     assert told_of_records(begun, later) == ["generation 2: seeding from etcd-1", "etcd-2 is deaf"]
-    one = Reseeded(
+    one = CompletedReseed(
         generation=2,
         at=3.0,
         why="the dead leave none",

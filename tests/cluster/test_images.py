@@ -7,10 +7,10 @@ import json
 
 import pytest
 
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.mesos.containers import Container, image_name, mounts_to_reach
+from etcdmesos.mesos.containers import Container, mounts_for_old_sandbox, validate_image_name
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
@@ -41,7 +41,7 @@ def after_failure(stage: Stage, task: str, **said: str) -> Container:
 
 def test_a_failed_member_first_restarts_in_the_image_that_it_had():
     stage = cluster(f"/mesos/{RUN}", "new")
-    assert outdated(stage.model)["etcd-1"] == ("image old -> new",)
+    assert outdated_voters(stage.model)["etcd-1"] == ("image old -> new",)
     mounts = (f"/mesos/{FRAMEWORK}",)
     assert after_failure(stage, "etcd-1-1") == Container(image="old", mounts=mounts)
     assert after_failure(stage, "etcd-1-2") == Container(image="new", mounts=mounts)
@@ -57,17 +57,17 @@ def test_a_rebuilt_record_learns_the_work_directory_from_a_failed_task():
 
 @pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
 def test_an_agent_with_a_new_id_mounts_all_sandboxes(work_dir):
-    assert mounts_to_reach(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
+    assert mounts_for_old_sandbox(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
 
 
 @pytest.mark.parametrize(
     "name", ["busybox", "a/b:1.36", "registry.example:5000/a/b:v1", f"a:1@sha256:{'0' * 64}"]
 )
 def test_image_names_are_accepted(name):
-    assert image_name(name) == name
+    assert validate_image_name(name) == name
 
 
 @pytest.mark.parametrize("name", ["a b", "docker://a", "a:", "/a", "a\n", "a" * 513])
 def test_other_names_are_refused(name):
     with pytest.raises(ValueError, match="expected an image name"):
-        image_name(name)
+        validate_image_name(name)

@@ -24,7 +24,7 @@ LABELS = dict(labels_of(MEMBER, RECORD))
 
 def test_a_member_is_known_again_by_its_labels() -> None:
     """All but what only its task, etcd and its executor know."""
-    read = Labels.of(LABELS, "c", "fw-1")
+    read = Labels.parse(LABELS, "c", "fw-1")
     assert read is not None
     known = evolve(MEMBER, id="", agent_id="", tasks=(), role=Role.VOTER, step=Step.LAUNCHING)
     assert read.member() == known
@@ -35,7 +35,7 @@ def test_a_member_is_known_again_by_its_labels() -> None:
 def test_for_how_long_history_is_kept_is_on_them() -> None:
     """A rebuilt record has it from there; older members' labels lack it."""
     labels = dict(labels_of(MEMBER, evolve(RECORD, auto_compaction="1h")))
-    kept = [Labels.of(one, "c", "fw-1") for one in (labels, LABELS)]
+    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.auto_compaction for one in kept] == ["1h", ""]
 
 
@@ -43,7 +43,7 @@ def test_who_has_a_certificate_is_on_them() -> None:
     """Also while the member still speaks without TLS, and older schedulers read them all the
     same."""
     labels = dict(labels_of(evolve(MEMBER, certified=True), RECORD))
-    kept = [Labels.of(one, "c", "fw-1") for one in (labels, LABELS)]
+    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().certified for one in kept] == [True, False]
     assert set(LABELS.items()) < set(labels.items())
 
@@ -51,14 +51,14 @@ def test_who_has_a_certificate_is_on_them() -> None:
 def test_a_port_for_metrics_is_on_them() -> None:
     """Other members' labels are as before."""
     labels = dict(labels_of(evolve(MEMBER, metrics_port=31002), RECORD))
-    kept = [Labels.of(one, "c", "fw-1") for one in (labels, LABELS)]
+    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().metrics_port for one in kept] == [31002, 0]
 
 
 def test_a_volume_is_on_them() -> None:
     """Without it a member would be restarted beside its data."""
     labels = dict(labels_of(evolve(MEMBER, volume=4096.0), RECORD))
-    kept = [Labels.of(one, "c", "fw-1") for one in (labels, LABELS)]
+    kept = [Labels.parse(one, "c", "fw-1") for one in (labels, LABELS)]
     assert [one and one.member().volume for one in kept] == [4096.0, 0.0]
 
 
@@ -80,11 +80,11 @@ def test_a_volume_is_on_them() -> None:
 def test_other_labels_are_no_member_of_ours(changes: dict[str, str]) -> None:
     """Of another cluster, framework or generation, or not what we write."""
     labels = {**LABELS, **{PREFIX + key: text for key, text in changes.items()}}
-    assert Labels.of(labels, "c", "fw-1") is None
+    assert Labels.parse(labels, "c", "fw-1") is None
 
 
 @pytest.mark.parametrize("key", sorted(LABELS))
 def test_a_label_that_is_missing(key: str) -> None:
     """Nothing is guessed; the older scheduler's tasks, without some of them, are none."""
     labels = {k: text for k, text in LABELS.items() if k != key}
-    assert Labels.of(labels, "c", "fw-1") is None
+    assert Labels.parse(labels, "c", "fw-1") is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import MaintenanceRead
-from etcdmesos.cluster.state.record import LeftVolume
+from etcdmesos.cluster.state.record import FormerMemberVolume
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from tests.cluster.stage import Stage
 
@@ -34,7 +34,7 @@ def test_a_clock_that_is_set_costs_no_data() -> None:
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON}")
     assert stage.model is not None
-    left = LeftVolume(
+    left = FormerMemberVolume(
         member="etcd-9",
         framework_id="fw",
         size=512.0,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.migration.members import as_listed, outsider
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.migration.members import new_external_member, updated_from_member_list
 from tests.cluster.stage_moving import listed
 
 
@@ -22,5 +22,7 @@ from tests.cluster.stage_moving import listed
 def test_where_a_member_outside_is_asked(peer: str, clients: tuple[str, ...], asked: str) -> None:
     """etcd's default for clients, http://localhost:2379, is of use on its own machine alone."""
     entry = evolve(listed("x"), peer_urls=(peer,), client_urls=clients)
-    member = as_listed(advance(outsider("x", (peer,), 1), "launched"), entry)
+    member = updated_from_member_list(
+        advance_member(new_external_member("x", (peer,), 1), "launched"), entry
+    )
     assert member.client_url == asked

@@ -14,7 +14,7 @@ from etcdmesos.cluster.queries.launch_config import (
 )
 from etcdmesos.cluster.queries.restart_config import resource_choices
 from etcdmesos.cluster.queries.revisions import highest_revision
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.state.commands import Launch, ReadMasterState
 from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead, TaskUpdated
 from etcdmesos.cluster.state.record import Record
@@ -57,7 +57,7 @@ def test_who_keeps_an_etcd_keeps_its_options() -> None:
         assert "--experimental-x=1" in MemberSpec.from_json(task.data).options
         assert "--x=1" not in MemberSpec.from_json(task.data).options
     assert stage.model is not None
-    (changes, *_) = outdated(stage.model).values()
+    (changes, *_) = outdated_voters(stage.model).values()
     assert "without --experimental-x=1, with --x=1, with --y=2" in changes
 
 
@@ -111,7 +111,7 @@ def test_who_has_no_room_for_what_the_flags_give_goes_on_with_what_it_had() -> N
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a:mem=3000 b:mem=3000 c:mem=9000")
     assert [task.id for task in launched_last(stage, 3)] == ["etcd-1-2", "etcd-2-2", "etcd-3-2"]
     assert stage.model is not None
-    assert outdated(stage.model) == {
+    assert outdated_voters(stage.model) == {
         "etcd-1": ("mem 2048 -> 8192",),
         "etcd-2": ("mem 2048 -> 8192",),
     }
@@ -190,7 +190,7 @@ def taken_over_from_4a3379c(began: str, now: str, was: str = "running") -> Stage
     ours = evolve(ours, user="old", tasks=[evolve(task, amounts=amounts) for task in ours.tasks])
     assert stage.model is not None
     assert stage.model.under_way(ReadMasterState)
-    number = stage.model.mesos.number
+    number = stage.model.mesos.subscription_number
     stage.feed(MasterStateRead(state=evolve(state, frameworks=(ours,)), subscription=number))
     return stage
 

@@ -12,8 +12,13 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.placement.places import choose, own_place, shortage, suitable
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.placement.places import (
+    choose_placements,
+    describe_shortages,
+    member_fits_offer,
+    restart_placement,
+)
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Json, PortRange, Resource
@@ -104,8 +109,8 @@ def ports(parts: Any) -> list[int]:
     return [p for part in parts for rng in part.ranges for p in range(rng.begin, rng.end + 1)]
 
 
-def by_agent(places: tuple[Place, ...]) -> dict[str, list[Place]]:
-    grouped: dict[str, list[Place]] = defaultdict(list)
+def by_agent(places: tuple[Placement, ...]) -> dict[str, list[Placement]]:
+    grouped: dict[str, list[Placement]] = defaultdict(list)
     for place in places:
         grouped[place.agent_id].append(place)
     return grouped
@@ -116,11 +121,11 @@ def test_never_more_is_taken_than_was_offered(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
     """Added up again per agent, the places hold no more of any resource than its offers do."""
-    places = choose(offers, count, settings)
+    places = choose_placements(offers, count, settings)
     assert len(places) <= count
     for agent, cut in by_agent(places).items():
         theirs = [offer for offer in offers if offer.agent_id == agent]
-        offered = [r for offer in theirs for r in offer.resources if r.plain]
+        offered = [r for offer in theirs for r in offer.resources if r.usable]
         taken = [r for p in cut for r in (*p.resources, *p.executor_resources)]
         held = scalars(offered)
         assert all(amount <= held[name] for name, amount in scalars(taken).items())
@@ -131,7 +136,7 @@ def test_never_more_is_taken_than_was_offered(
 @given(many_offers(), settings_of, st.integers(1, 6))
 def test_a_place_holds_a_member(offers: list[Offer], settings: Settings, count: int) -> None:
     """Each place has what the settings ask for, and ports that nobody else has."""
-    places = choose(offers, count, settings)
+    places = choose_placements(offers, count, settings)
     for place in places:
         total = scalars((*place.resources, *place.executor_resources))
         for name, wanted in (
@@ -155,7 +160,7 @@ def test_one_member_on_an_agent(
 ) -> None:
     """Unless it is allowed, no agent gets two, and one that has a member gets none."""
     placed = [make.member(number, agent) for number, agent in enumerate(sorted(occupied), 1)]
-    places = choose(offers, count, settings, placed)
+    places = choose_placements(offers, count, settings, placed)
     agents = [place.agent_id for place in places]
     if settings.single_instance_per_agent:
         assert len(set(agents)) == len(agents)
@@ -169,7 +174,9 @@ def test_the_order_of_offers_does_not_matter(
     """The same offers give the same places, however they came."""
     shuffled = list(offers)
     shuffler.shuffle(shuffled)
-    assert choose(shuffled, count, settings) == choose(offers, count, settings)
+    assert choose_placements(shuffled, count, settings) == choose_placements(
+        offers, count, settings
+    )
 
 
 @given(many_offers(), settings_of, st.integers(1, 4), st.sets(st.sampled_from("abcd")))
@@ -177,17 +184,17 @@ def test_shunned_agents_are_taken_last(
     offers: list[Offer], settings: Settings, count: int, backed_off: set[str]
 ) -> None:
     """An agent that failed lately gets a member only if every other one with room has one."""
-    places = choose(offers, count, settings, backed_off=backed_off)
+    places = choose_placements(offers, count, settings, backed_off=backed_off)
     agents = {place.agent_id for place in places}
-    with_room = {place.agent_id for place in choose(offers, 9, settings)}
+    with_room = {place.agent_id for place in choose_placements(offers, 9, settings)}
     if agents & backed_off:
         assert with_room - backed_off <= agents
-    assert len(places) == len(choose(offers, count, settings))
+    assert len(places) == len(choose_placements(offers, count, settings))
 
 
 def fits(offers: list[Offer], settings: Settings) -> bool:
     """The dumb oracle: does one member fit on the agent of `offers`, tried by hand?"""
-    plain = [r for offer in offers for r in offer.resources if r.plain]
+    plain = [r for offer in offers for r in offer.resources if r.usable]
     for name, wanted in (
         ("cpus", settings.cpus),
         ("mem", settings.memory),
@@ -206,20 +213,20 @@ def test_what_fits_is_found(offers: list[Offer], settings: Settings, count: int)
     """With one member per agent, as many places are found as agents have room."""
     agents = {offer.agent_id for offer in offers}
     with_room = sum(fits([o for o in offers if o.agent_id == a], settings) for a in agents)
-    places = choose(offers, count, settings)
+    places = choose_placements(offers, count, settings)
     if settings.single_instance_per_agent:
         assert len(places) == min(count, with_room)
     else:
         assert len(places) >= min(count, with_room)
-    assert [suitable(offer, settings) for offer in offers] == [
+    assert [member_fits_offer(offer, settings) for offer in offers] == [
         fits([offer], settings) for offer in offers
     ]
 
 
 @given(many_offers(), settings_of)
 def test_what_is_lacking_is_said(offers: list[Offer], settings: Settings) -> None:
-    """`shortage` names exactly the hosts on which no member fits."""
-    said = shortage(offers, settings)
+    """`describe_shortages` names exactly the hosts on which no member fits."""
+    said = describe_shortages(offers, settings)
     for agent in {offer.agent_id for offer in offers}:
         theirs = [offer for offer in offers if offer.agent_id == agent]
         assert (f"{theirs[0].hostname} (" in said) is not fits(theirs, settings)
@@ -228,7 +235,7 @@ def test_what_is_lacking_is_said(offers: list[Offer], settings: Settings) -> Non
 def test_sharing_spreads_first() -> None:
     """When members may share agents, every agent gets one before any gets a second."""
     offers = [make.offer("a-1"), make.offer("b-1")]
-    places = choose(offers, 3, make.settings(single_instance_per_agent=False))
+    places = choose_placements(offers, 3, make.settings(single_instance_per_agent=False))
     assert [place.agent_id for place in places] == ["a", "b", "a"]
 
 
@@ -244,7 +251,7 @@ def test_reserved_resources_are_taken_first() -> None:
         resources=(*offer.resources, reserved),
         attributes={},
     )
-    (place,) = choose([roomy], 1, make.settings())
+    (place,) = choose_placements([roomy], 1, make.settings())
     taken = scalars((*place.resources, *place.executor_resources))
     assert taken[key(reserved)] == 400
     assert taken["cpus", repr(sorted(make.PLAIN.items()))] == 600
@@ -267,7 +274,9 @@ def test_ports_on_which_something_failed_are_taken_last(
 ) -> None:
     """Somebody else may listen on them."""
     known = {"a": frozenset(doubtful), "b": frozenset((31002, 31004))}
-    (place,) = choose([make.offer("a-1", ports=offered)], 1, make.settings(), doubtful=known)
+    (place,) = choose_placements(
+        [make.offer("a-1", ports=offered)], 1, make.settings(), doubtful=known
+    )
     assert (place.peer_port, place.client_port) == taken
 
 
@@ -287,9 +296,9 @@ def test_a_member_returns_with_a_port_for_metrics_if_there_is_one(
     member = make.member(1, "a", metrics_port=before)
     claim = make.record(member).claim_of(member.name)
     offer = evolve(make.offer("a-1", ports=(offered,)), address=member.host)
-    place = own_place([offer], member, make.settings(plain_metrics=True), claim)
+    place = restart_placement([offer], member, make.settings(plain_metrics=True), claim)
     assert place is not None
     assert (place.peer_port, place.client_port, place.metrics_port) == (31000, 31001, now)
-    without = own_place([offer], member, make.settings(), claim)
+    without = restart_placement([offer], member, make.settings(), claim)
     assert without is not None
     assert without.metrics_port == 0

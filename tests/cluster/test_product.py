@@ -191,7 +191,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.Teardown()
     yield c.DeleteRecord()
     yield c.PutRecordAside()
-    yield c.ReadMasterState(subscription=model.mesos.number)
+    yield c.ReadMasterState(subscription=model.mesos.subscription_number)
     yield c.Decline(offer_ids=("x-1",), refuse_seconds=1)
     yield c.ReadMaintenance()
     yield c.FindOutsiders(client_urls=("http://a:2379",))
@@ -328,7 +328,7 @@ def events_of(model: Model) -> Iterator[Event]:
     ours: dict[str, tuple[str, ...]] = {model.record.framework_id: ()}
     states = (ours, ours | {"fw-0": ("t",)}, {})
     for master in (make.master_state(2 * ("fw-0" in others), others) for others in states):
-        for subscription in (model.mesos.number, model.mesos.number - 1):
+        for subscription in (model.mesos.subscription_number, model.mesos.subscription_number - 1):
             yield e.MasterStateRead(state=master, subscription=subscription)
     yield e.ProgressMade(member="etcd-1")
     yield e.StopAsked()
@@ -469,7 +469,7 @@ def hold(event: Event, step: Step, now: float) -> None:
         assert known or isinstance(event, e.RecordLoaded)
     if isinstance(event, e.TaskUpdated) and event.status.uuid:
         at_once = step.commands.count(c.Acknowledge(status=event.status))
-        assert at_once + (event.status in step.model.mesos.unacknowledged.values()) == 1
+        assert at_once + (event.status in step.model.mesos.unacknowledged_updates.values()) == 1
     if isinstance(event, e.OperatorAsked):
         assert sum(isinstance(command, c.AnswerOperator) for command in step.commands) == 1
     assert why(step.model, now).strip()

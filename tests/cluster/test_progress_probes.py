@@ -18,7 +18,7 @@ def asked(story: str) -> set[str]:
     assert stage.model is not None
     found = set()
     for tries in range(6):
-        model = evolve(stage.model, progress=evolve(stage.model.progress, tries=tries))
+        model = evolve(stage.model, write_probe=evolve(stage.model.write_probe, tries=tries))
         step = make.CONTROLLER.step(model, TimerFired(), stage.now + 10)
         found |= {c.member for c in step.commands if isinstance(c, ProbeProgress)}
     return found

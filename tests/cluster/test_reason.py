@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from etcdmesos.cluster.reason import Code, Reason, sentence
+from etcdmesos.cluster.reason import Code, Reason, join_reasons
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_a_sentence_is_one_line():
     said = Reason(Code.WAITING_FOR_MASTER, said="line one\n  line two")
     reasons = [said, Reason(Code.WAITING_FOR_STABLE_LEADER)]
     told = "waiting for the Mesos master: line one line two; waiting for a stable leader"
-    assert sentence(reasons) == told
+    assert join_reasons(reasons) == told
 
 
 def test_a_missing_detail_costs_no_answer():

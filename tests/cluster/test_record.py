@@ -15,9 +15,9 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.codec import MIGRATIONS, decode, encode
 from etcdmesos.cluster.state.record import (
     SCHEMA,
-    Change,
     ChangeKind,
     Member,
+    MembershipChange,
     Pause,
     Purpose,
     Record,
@@ -26,10 +26,10 @@ from etcdmesos.cluster.state.record import (
     Rollout,
     Step,
 )
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage, SeedSnapshot
 from etcdmesos.cluster.state.restore import (
+    CompletedRestore,
     Restore,
-    Restored,
     RestoreDetails,
     RestorePoint,
     RestoreStage,
@@ -85,7 +85,7 @@ members = st.builds(
     tasks=st.lists(tasks, max_size=2).map(tuple),
 )
 changes = st.builds(
-    Change,
+    MembershipChange,
     kind=st.sampled_from(ChangeKind),
     member=texts,
     id=texts,
@@ -116,11 +116,11 @@ reseeds = st.builds(
     failed_seeds=st.lists(texts, max_size=2).map(tuple),
     seed=texts,
     chosen=st.none()
-    | st.builds(Chosen, sha256=texts, revision=counts, commit_index=counts, bump=counts),
+    | st.builds(SeedSnapshot, sha256=texts, revision=counts, commit_index=counts, bump=counts),
     proven=st.booleans(),
 )
 histories = st.builds(
-    Reseeded,
+    CompletedReseed,
     generation=counts,
     at=moments,
     why=texts,
@@ -160,7 +160,7 @@ restores = st.builds(
     refused=st.dictionaries(texts, texts, max_size=2),
 )
 restored = st.builds(
-    Restored,
+    CompletedRestore,
     generation=counts,
     unacknowledged=st.booleans(),
     at=moments,
@@ -372,4 +372,4 @@ def test_a_member_from_before_placement_was_recorded() -> None:
 
 def test_the_token_is_unlike_that_of_any_other_generation() -> None:
     """A new generation never takes part in the cluster of an older one."""
-    assert evolve(RECORD, generation=1).token != evolve(RECORD, generation=2).token
+    assert evolve(RECORD, generation=1).cluster_token != evolve(RECORD, generation=2).cluster_token

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.restore import RestoreDetails, SkippedBackup
 from etcdmesos.cluster.status.reseed import reseed_stats
-from etcdmesos.cluster.status.restore import of_a_restore, restore_stats
+from etcdmesos.cluster.status.restore import describe_restore, restore_stats
 from etcdmesos.errors import RecordUnreadable
 from tests.cluster import make
 from tests.cluster.stage import Stage
@@ -116,7 +116,7 @@ def test_a_reason_changes_no_decision(why):
     plain = evolve(RESTORED, why="REASON", by_operator=False, before="undo")
     [loaded] = decode(encode(evolve(EMPTY, restores=(evolve(plain, why=why),)))).restores
     assert earlier_restore([loaded], loaded.source, 0) is loaded
-    assert of_a_restore(loaded) == of_a_restore(plain).replace("REASON", why)
+    assert describe_restore(loaded) == describe_restore(plain).replace("REASON", why)
     point_in_time = evolve(loaded, details=RestoreDetails(point_in_time=True))
     assert earlier_restore([point_in_time], loaded.source, 0) is None
 

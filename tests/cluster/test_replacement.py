@@ -68,11 +68,11 @@ def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
     model = evolve(
         make.CONTROLLER.start(make.settings(size)),
         record=make.record(*members, size=size),
-        views=views,
+        member_views=views,
         tasks=tasks,
-        out_of_reach=away,
-        apart_since=apart,
-        progress=ProgressView(made_at=NOW),
+        unreachable_since=away,
+        disconnected_since=apart,
+        write_probe=ProgressView(committed_at=NOW),
     )
     return model, make.listing(*entries), states
 
@@ -89,7 +89,7 @@ def test_a_removal_leaves_a_quorum_of_healthy_voters(
     repair = next_repair(model, listing, assess(model, NOW), NOW)
     if repair is None or repair.kind is not ChangeKind.REMOVE:
         return
-    entry = listing.entry(repair.id)
+    entry = listing.by_id(repair.id)
     if entry is None:
         return  # it is off the list already
     if repair.member is None:
@@ -116,5 +116,5 @@ def test_nothing_is_removed_while_a_learner_is_yet_to_start(
     unstarted = evolve(model, record=evolve(model.record, members=members))
     repair = next_repair(unstarted, listing, assess(unstarted, NOW), NOW)
     if any(m.role is Role.LEARNER for m in members) and repair is not None and repair.member:
-        gone = listing.entry(repair.id) is None
+        gone = listing.by_id(repair.id) is None
         assert gone or repair.member.role is Role.LEARNER

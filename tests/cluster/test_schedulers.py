@@ -3,7 +3,7 @@
 from attrs import evolve
 
 from etcdmesos.cluster.state.contender import Contender
-from etcdmesos.cluster.status.schedulers import scheduler_list, scheduler_news
+from etcdmesos.cluster.status.schedulers import scheduler_history, scheduler_list
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.shared_settings import shared_settings
 from tests.cluster import make
@@ -13,7 +13,7 @@ from tests.cluster.stage import Stage
 def news(stage, directive):
     before = stage.model
     stage.play(directive)
-    return [(entry.text, entry.warning) for entry in scheduler_news(before, stage.model)]
+    return [(entry.text, entry.warning) for entry in scheduler_history(before, stage.model)]
 
 
 def test_the_loss_of_the_last_standby_is_a_warning_but_an_unknown_list_is_not():

@@ -10,7 +10,11 @@ from attrs import evolve
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.placement.places import choose, excluded, room
+from etcdmesos.cluster.placement.places import (
+    choose_placements,
+    count_placements,
+    excluded_by_constraints,
+)
 from etcdmesos.cluster.state.constraints import Constraint, Operator, parse
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import Offer
@@ -124,11 +128,11 @@ def test_every_constraint_is_kept_and_no_place_is_missed(
     """As many members get a place as trying everything would place, each within every rule."""
     offers, placed = world
     settings = make.settings(constraints=constraints)
-    places = choose(offers, count, settings, placed)
+    places = choose_placements(offers, count, settings, placed)
     chosen = [next(o for o in offers if o.agent_id == place.agent_id) for place in places]
     assert kept(chosen, constraints, placed)
     assert len(places) == most(offers, count, constraints, placed, 1)
-    assert room(offers, count, settings, placed) == len(places)
+    assert count_placements(offers, count, settings, placed) == len(places)
     for place, offer in zip(places, chosen, strict=True):
         assert (place.hostname, place.zone) == (offer.hostname, offer.zone)
         assert place.attributes == offer.attributes
@@ -141,7 +145,7 @@ def test_the_same_when_members_may_share_an_agent(
     """With room for two on each agent."""
     offers, placed = world
     settings = make.settings(constraints=constraints, single_instance_per_agent=False)
-    places = choose(offers[:4], count, settings, placed)
+    places = choose_placements(offers[:4], count, settings, placed)
     chosen = [next(o for o in offers if o.agent_id == place.agent_id) for place in places]
     assert kept(chosen, constraints, placed)
     assert len(places) == most(offers[:4], count, constraints, placed, 2)
@@ -154,8 +158,8 @@ def test_what_is_excluded_is_said(
     """While members lack a place, every agent that gets none is excluded by one of the rules."""
     offers, placed = world
     settings = make.settings(constraints=constraints)
-    places = choose(offers, count, settings, placed)
-    said = excluded(offers, count, settings, placed)
+    places = choose_placements(offers, count, settings, placed)
+    said = excluded_by_constraints(offers, count, settings, placed)
     used = {place.agent_id for place in places} | {member.agent_id for member in placed}
     if len(places) == count:
         assert said == {}
@@ -174,7 +178,7 @@ def test_zones_are_spread_over(
     offers, placed = world
     members = Counter(member.zone for member in placed)
     left = {o.agent_id: o for o in offers if o.agent_id not in {m.agent_id for m in placed}}
-    for place in choose(offers, count, make.settings(), placed, backed_off=backed_off):
+    for place in choose_placements(offers, count, make.settings(), placed, backed_off=backed_off):
         fewest = min(members[offer.zone] for offer in left.values())
         assert members[place.zone] == fewest
         others = [o.agent_id for o in left.values() if members[o.zone] == fewest]
@@ -188,10 +192,14 @@ def test_agents_where_nothing_works_are_the_last_choice() -> None:
     offers = [evolve(make.offer(f"{agent}-1"), zone=zone) for agent, zone in ("pa", "qb", "rb")]
     there = [evolve(make.member(1, "x"), zone="b")]
     one = make.settings(1)
-    assert [p.agent_id for p in choose(offers, 1, one, there)] == ["p"]
-    assert [p.agent_id for p in choose(offers, 1, one, there, backed_off={"p"})] == ["p"]
-    assert [p.agent_id for p in choose(offers, 1, one, there, avoided={"p"})] == ["q"]
-    assert [p.agent_id for p in choose(offers, 3, one, there, avoided={"p"})] == ["q", "r", "p"]
+    assert [p.agent_id for p in choose_placements(offers, 1, one, there)] == ["p"]
+    assert [p.agent_id for p in choose_placements(offers, 1, one, there, backed_off={"p"})] == ["p"]
+    assert [p.agent_id for p in choose_placements(offers, 1, one, there, avoided={"p"})] == ["q"]
+    assert [p.agent_id for p in choose_placements(offers, 3, one, there, avoided={"p"})] == [
+        "q",
+        "r",
+        "p",
+    ]
 
 
 def test_zones_of_different_regions_are_different() -> None:
@@ -200,7 +208,7 @@ def test_zones_of_different_regions_are_different() -> None:
         evolve(make.offer(f"{agent}-1"), zone="1", region=region)
         for agent, region in (("p", "x"), ("q", "x"), ("r", "y"))
     ]
-    assert [p.agent_id for p in choose(offers, 2, make.settings())] == ["p", "r"]
+    assert [p.agent_id for p in choose_placements(offers, 2, make.settings())] == ["p", "r"]
 
 
 def test_the_preferred_agent_is_given_up_for_the_gang() -> None:
@@ -211,7 +219,7 @@ def test_the_preferred_agent_is_given_up_for_the_gang() -> None:
         for agent, (rack, zone) in racks.items()
     ]
     settings = make.settings(constraints=parse("rack:UNIQUE,@zone:UNIQUE"))
-    assert [place.agent_id for place in choose(offers, 2, settings)] == ["q", "r"]
+    assert [place.agent_id for place in choose_placements(offers, 2, settings)] == ["q", "r"]
 
 
 def test_a_large_contrary_world_takes_few_steps() -> None:
@@ -231,4 +239,4 @@ def test_a_large_contrary_world_takes_few_steps() -> None:
         ("hostname:GROUP_BY,@zone:UNIQUE", 2),
     ):
         constraints = parse(text)
-        assert room(offers, 7, make.settings(7, constraints=constraints)) == found
+        assert count_placements(offers, 7, make.settings(7, constraints=constraints)) == found

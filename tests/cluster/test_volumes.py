@@ -7,7 +7,7 @@ import base64
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.observe.tasks import take_task_update
+from etcdmesos.cluster.observe.tasks import handle_task_updated
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated, TimerFired
@@ -22,9 +22,15 @@ from etcdmesos.cluster.state.model import (
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
-from etcdmesos.cluster.volumes import IN_VAIN, SETTLED, leave_volumes, plan_volumes, with_found
+from etcdmesos.cluster.volumes import (
+    MISSING_VOLUME_TIMEOUT_SECONDS,
+    VOLUME_REOFFER_SECONDS,
+    plan_volumes,
+    retire_volumes,
+    with_unknown_volumes,
+)
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Resource, as_volume, reserved, volume_id
+from etcdmesos.mesos.resources import Resource, as_reserved, as_volume, volume_id
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
@@ -51,14 +57,14 @@ def leaving(record: Record, *members: int, keep: float = 0.0) -> Record:
     """`record` after those of the three members have left."""
     context = Context(model=in_charge(record), event=TimerFired(), now=0.0)
     gone = [member for member in MEMBERS if member.number in members]
-    return leave_volumes(context, gone, keep=keep).model.record
+    return retire_volumes(context, gone, keep=keep).model.record
 
 
 def of_etcd_2(record: Record) -> Offer:
     """The volume of etcd-2 on agent b, and cpus."""
     claim = record.claim_of("etcd-2")
     free = [Resource(name=name, amount=9.0, tags={"role": "*"}) for name in ("cpus", "disk")]
-    cpus, disk = reserved(free, claim, "etcd", "")
+    cpus, disk = as_reserved(free, claim, "etcd", "")
     return evolve(make.offer("b-1", "b"), resources=(cpus, as_volume(disk, claim, "")))
 
 
@@ -69,7 +75,7 @@ def destroyed(record: Record, now: float, *, serving: bool = True) -> tuple[list
     model = in_charge(record, offers={"b-1": HeldOffer(offer=offer, since=now)})
     if serving:
         views = {m.name: MemberView(latest=make.health(m.name), latest_at=now) for m in MEMBERS}
-        model = evolve(model, views=views, progress=ProgressView(made_at=now))
+        model = evolve(model, member_views=views, write_probe=ProgressView(committed_at=now))
     context = plan_volumes(Context(model=model, event=TimerFired(), now=now))
     asked = [command for command in context.commands if isinstance(command, DestroyVolumes)]
     volumes = [volume_id(one) for command in asked for one in command.volumes]
@@ -88,10 +94,10 @@ def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
     for number in range(1, 4001):
         one = make.member(number, "b", volume=512.0, sandbox="/s")
         context = Context(model=in_charge(now), event=TimerFired(), now=0.0)
-        now = leave_volumes(context, [one]).model.record
+        now = retire_volumes(context, [one]).model.record
     assert [left.member for left in now.volumes_left[-2:]] == ["etcd-3999", "etcd-4000"]
     assert len(encode(now)) < 100_000
-    found = with_found(now, [of_etcd_2(now)], 0.0, DAY)
+    found = with_unknown_volumes(now, [of_etcd_2(now)], 0.0, DAY)
     assert found.volumes_left[-1].member == found.leftovers[0].name == "etcd-2"
 
 
@@ -126,17 +132,17 @@ def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
     # While nobody is subscribed, nothing is offered, destroyed or not.
     away = plan_volumes(Context(model=model, event=TimerFired(), now=100.0))
     assert away.model.record.volumes_left
-    model = evolve(model, mesos=MesosLink(subscribed=True, since=101.0))
+    model = evolve(model, mesos=MesosLink(subscribed=True, subscribed_at=101.0))
     soon = plan_volumes(Context(model=model, event=TimerFired(), now=102.0))
     assert soon.model.record.volumes_left
-    assert soon.wake_at == 101.0 + SETTLED
+    assert soon.wake_at == 101.0 + VOLUME_REOFFER_SECONDS
     settled = plan_volumes(Context(model=model, event=TimerFired(), now=soon.wake_at))
     assert settled.model.record.volumes_left == ()
 
 
 def test_what_an_agent_still_has_of_a_member_that_is_forgotten_is_given_back() -> None:
     """It was without power when it should have; the volume is kept until it has been read."""
-    found = with_found(record(1, 3), [of_etcd_2(record())], 5.0, DAY)
+    found = with_unknown_volumes(record(1, 3), [of_etcd_2(record())], 5.0, DAY)
     assert [(left.member, left.until) for left in found.volumes_left] == [("etcd-2", DAY + 5.0)]
     assert destroyed(found, DAY + 6.0) == ([], ["cpus"])
     assert destroyed(evolve(found, leftovers=()), DAY + 6.0) == (["etcd-2.fw"], ["cpus", "disk"])
@@ -144,9 +150,9 @@ def test_what_an_agent_still_has_of_a_member_that_is_forgotten_is_given_back() -
 
 def test_what_is_known_or_of_others_is_not_found() -> None:
     for known in (record(1, 2, 3), leaving(record(1, 3), 2)):
-        assert with_found(known, [of_etcd_2(known)], 5.0, DAY) is known
+        assert with_unknown_volumes(known, [of_etcd_2(known)], 5.0, DAY) is known
     others = record(1, cluster_name="another")
-    assert with_found(others, [of_etcd_2(record())], 5.0, DAY) is others
+    assert with_unknown_volumes(others, [of_etcd_2(record())], 5.0, DAY) is others
 
 
 def test_a_volume_is_gone_with_its_agent() -> None:
@@ -159,7 +165,7 @@ def test_a_volume_is_gone_with_its_agent() -> None:
     assert context.commands == (Reconcile(tasks=(("etcd-2-1", "b"),)),)
     for state, kept in ((TaskState.UNREACHABLE, 1), (TaskState.GONE_BY_OPERATOR, 0)):
         told = TaskUpdated(status=make.status("etcd-2-1", state, "b"))
-        heard = take_task_update(Context(model=context.model, event=told, now=2.0))
+        heard = handle_task_updated(Context(model=context.model, event=told, now=2.0))
         after = plan_volumes(Context(model=heard.model, event=told, now=2.0))
         assert len(after.model.record.volumes_left) == kept
 
@@ -189,7 +195,7 @@ def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> Non
     destroy it."""
     stage = on_volumes()
     stage.play("operator uninstall\ntick 1\netcd\ngone_by_operator etcd-1 etcd-2 etcd-3")
-    assert "tear the framework down" not in stage.play(f"tick {SETTLED - 2:g}")
+    assert "tear the framework down" not in stage.play(f"tick {VOLUME_REOFFER_SECONDS - 2:g}")
     assert "tear the framework down" in stage.play("tick 20")
 
 
@@ -223,7 +229,10 @@ def test_an_uninstall_ends_though_somebody_has_removed_a_volume() -> None:
     model = make.CONTROLLER.start(make.settings())
     rest = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
     model = evolve(model, record=left, offers=rest, mesos=MesosLink(subscribed=True))
-    for now, waits in ((IN_VAIN - 1.0, True), (IN_VAIN, False)):
+    for now, waits in (
+        (MISSING_VOLUME_TIMEOUT_SECONDS - 1.0, True),
+        (MISSING_VOLUME_TIMEOUT_SECONDS, False),
+    ):
         after = plan_volumes(Context(model=model, event=TimerFired(), now=now))
         assert bool(after.model.record.volumes_left) is waits
     away = plan_volumes(Context(model=evolve(model, offers={}), event=TimerFired(), now=DAY))

@@ -15,9 +15,9 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
     stage.play("given connected")
     assert stage.model is not None
     mesos = stage.model.mesos
-    assert mesos.state is not None
-    state = evolve(mesos.state, withheld={"a": "GPUs", "b": "deactivation"})
-    stage.model = evolve(stage.model, mesos=evolve(mesos, state=state))
+    assert mesos.master_state is not None
+    state = evolve(mesos.master_state, withheld={"a": "GPUs", "b": "deactivation"})
+    stage.model = evolve(stage.model, mesos=evolve(mesos, master_state=state))
     stage.play("")
     both = "1 agent excluded by GPUs, 1 by deactivation"
     assert stage.lines[-1] == f"why: waiting_for_offers(placed=0, size=3, excluded={both})"
@@ -33,9 +33,9 @@ def test_status_says_when_a_quota_keeps_a_new_cluster_on_one_agent() -> None:
         stage.play("given connected")
         assert stage.model is not None
         mesos = stage.model.mesos
-        assert mesos.state is not None
-        state = evolve(mesos.state, quota_left={"cpus": left})
-        stage.model = evolve(stage.model, mesos=evolve(mesos, state=state))
+        assert mesos.master_state is not None
+        state = evolve(mesos.master_state, quota_left={"cpus": left})
+        stage.model = evolve(stage.model, mesos=evolve(mesos, master_state=state))
         stage.play("offers a:cpus=4\ntick 0.5")
         told = "quota_ends(role=*, amount=cpus 4, size=3)"
         assert "too_few_offers" in stage.lines[-1]
@@ -57,7 +57,7 @@ def test_a_living_cluster_that_gets_no_offers_finds_out_why() -> None:
     assert read in stage.play("tick 20")
     assert stage.model is not None
     state = evolve(make.master_state(), withheld={"d": "deactivation"})
-    stage.feed(MasterStateRead(state=state, subscription=stage.model.mesos.number))
+    stage.feed(MasterStateRead(state=state, subscription=stage.model.mesos.subscription_number))
     assert read not in stage.play("tick 200")
     assert "waiting_for_room(excluded=1 agent excluded by deactivation)" in stage.lines[-1]
     assert read in stage.play("tick 200")

@@ -145,7 +145,7 @@ def test_the_operators_events(compare: Compare) -> None:
         connection = http.client.HTTPConnection(side.master, timeout=60)
         headers = {"Content-Type": "application/json", "Accept": "application/json"}
         connection.request("POST", "/api/v1", '{"type": "SUBSCRIBE"}', headers)
-        decoder = json_text.Decoder()
+        decoder = json_text.RecordIoDecoder()
         seen: dict[str, Json] = {}
         with (
             closing(connection),

@@ -111,7 +111,7 @@ class Impostor:
         return answer.status, ""
 
     def _read(self, answer: http.client.HTTPResponse) -> None:
-        decoder = json_text.Decoder()
+        decoder = json_text.RecordIoDecoder()
         with suppress(OSError, http.client.HTTPException):
             while data := answer.read1(65536):
                 self.events += map(json.loads, decoder.feed(data))

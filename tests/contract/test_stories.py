@@ -38,7 +38,7 @@ from etcdmesos.cluster.state.events import (
     TaskUpdated,
 )
 from etcdmesos.mesos.master_state import MasterState
-from etcdmesos.mesos.resources import PortRange, Resource, port_ranges, total
+from etcdmesos.mesos.resources import PortRange, Resource, port_ranges, scalar_total
 from etcdmesos.mesos.tasks import TaskState
 from tests import real_mesos
 from tests.contract.stands import EmbeddedStand, RealStand, Session, SimulatedStand, Stand
@@ -93,8 +93,8 @@ def test_who_subscribes_gets_an_id_and_an_offer_of_every_agent(start: Start) -> 
     offers = session.wait(OffersReceived).offers
     assert len({offer.agent_id for offer in offers}) == 2
     for offer in offers:
-        assert total(offer.resources, "cpus") == 4.0
-        assert total(offer.resources, "mem") == 4096.0
+        assert scalar_total(offer.resources, "cpus") == 4.0
+        assert scalar_total(offer.resources, "mem") == 4096.0
         assert sum(map(len, port_ranges(offer.resources))) == 100
         assert offer.address == offer.hostname
     seen = state(session)
@@ -165,8 +165,8 @@ def test_what_a_launch_leaves_of_an_offer_is_offered_again_after_five_seconds(
     session.none_of(OffersReceived, lambda _: True, seconds=0.5)
     session.do(Revive())
     rest = session.offer()
-    assert total(rest.resources, "cpus") == total(offer.resources, "cpus") - 0.1
-    assert total(rest.resources, "mem") == total(offer.resources, "mem") - 32.0
+    assert scalar_total(rest.resources, "cpus") == scalar_total(offer.resources, "cpus") - 0.1
+    assert scalar_total(rest.resources, "mem") == scalar_total(offer.resources, "mem") - 32.0
 
 
 def test_a_kill_is_passed_on_to_the_executor(start: Start) -> None:

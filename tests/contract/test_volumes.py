@@ -14,9 +14,9 @@ from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import (
     Claim,
     Resource,
+    as_reserved,
     as_volume,
     claim_of,
-    reserved,
     take_scalar,
     volume_id,
     without_volume,
@@ -56,7 +56,7 @@ def on_volume(session: Session, offer: Offer, size: float = 512.0) -> Task:
     """A task for which all is reserved, with a volume that is to be made."""
     wanted = (("cpus", 0.1), ("mem", 64.0), ("disk", 512.0))
     taken = [part for name, amount in wanted for part in take_scalar(offer.resources, name, amount)]
-    cpus, memory, disk = reserved(taken, CLAIM, ROLE, "")
+    cpus, memory, disk = as_reserved(taken, CLAIM, ROLE, "")
     volume = as_volume(evolve(disk, amount=size), CLAIM, "")
     return session.task(
         offer,

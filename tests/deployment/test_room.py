@@ -10,9 +10,9 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import placement_settings
 from etcdmesos.deployment.results import Problem
 from etcdmesos.deployment.room import check_room
-from etcdmesos.mesos.master_state import StateReading
+from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
-from etcdmesos.mesos.possible_offers import OffersReading, PolicyReading
+from etcdmesos.mesos.possible_offers import OffersParser, PolicyParser
 
 IN_USE = {"allocation_info": {"role": "web"}}
 
@@ -52,12 +52,12 @@ def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
         for n in range(3)
     ]
     body = {"slaves": agents, "frameworks": []}
-    state = evolve(read(StateReading("etcd", "etcd"), body), quota_left=quota or {})
+    state = evolve(read(StateParser("etcd", "etcd"), body), quota_left=quota or {})
     settings = placement_settings(SchedulerConfig(master="mesos1", mesos_role="etcd", **config))
     model = Controller().start(settings)
-    model = evolve(model, mesos=evolve(model.mesos, state=state))
-    policy = read(PolicyReading(), {"flags": flags or {}})
-    return check_room(model, read(OffersReading("etcd"), body), policy, schedule, 100.0)
+    model = evolve(model, mesos=evolve(model.mesos, master_state=state))
+    policy = read(PolicyParser(), {"flags": flags or {}})
+    return check_room(model, read(OffersParser("etcd"), body), policy, schedule, 100.0)
 
 
 def reserved_for(role):

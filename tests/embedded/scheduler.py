@@ -131,7 +131,7 @@ class Scheduler:
             self.framework_id = event["subscribed"]["framework_id"]["value"]
 
     def _read(self, answer: http.client.HTTPResponse) -> None:
-        decoder = json_text.Decoder()
+        decoder = json_text.RecordIoDecoder()
         end = "last chunk"
         try:
             while data := answer.read1(65536):

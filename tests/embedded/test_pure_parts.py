@@ -23,7 +23,7 @@ def test_recordio_survives_any_cut() -> None:
     stream = b"".join(json_text.encode(record) for record in records)
     chance = random.Random(7)
     for _ in range(200):
-        decoder = json_text.Decoder()
+        decoder = json_text.RecordIoDecoder()
         found: list[bytes] = []
         position = 0
         while position < len(stream):
@@ -44,7 +44,7 @@ def test_recordio_frames_as_mesos_does() -> None:
 def test_recordio_refuses_a_bad_length(garbage: bytes) -> None:
     """What is no length raises ValueError at once, also before its newline."""
     with pytest.raises(ValueError, match="record"):
-        json_text.Decoder().feed(garbage)
+        json_text.RecordIoDecoder().feed(garbage)
 
 
 def whole() -> Resources:

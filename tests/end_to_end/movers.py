@@ -14,7 +14,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.etcd.members import secure_options
+from etcdmesos.etcd.members import etcd_tls_options
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import CTL, ctl, execute
 from tests.end_to_end.credentials import ROOT, user_flag
@@ -74,7 +74,10 @@ class Elsewhere:
         self.certify(name, f"-serves=127.0.0.1,{NAME}")
         files = {"certificate": f"{name}.crt", "key": f"{name}.key", "authorities": "ca.crt"}
         # A login takes a second otherwise on a busy machine.
-        return ["--bcrypt-cost=4", *secure_options(**files, members_name="", version=self.version)]
+        return [
+            "--bcrypt-cost=4",
+            *etcd_tls_options(**files, members_name="", version=self.version),
+        ]
 
     def certify(self, name: str, *flags: str) -> None:
         """`name`.crt and `name`.key."""

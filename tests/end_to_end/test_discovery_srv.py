@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.tasks import task_info
@@ -53,8 +53,8 @@ def gang() -> list[Member]:
     return [new_member(_place(n), n, 1, make.settings()) for n in (1, 2, 3)]
 
 
-def _place(number: int) -> Place:
-    return Place(
+def _place(number: int) -> Placement:
+    return Placement(
         offer_ids=("o",),
         agent_id=f"S{number}",
         hostname=f"127.0.0.{160 + number}",

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.backups.manifest import MANIFEST
+from etcdmesos.backups.manifest import MANIFEST_SUFFIX
 from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.load import load
@@ -144,5 +144,5 @@ def test_a_backup_with_the_log_replaces_a_failed_extension(tmp_path: Path) -> No
 
 
 def _survivors_in(folder: Path) -> list[int]:
-    manifests = (json.loads(file.read_text()) for file in folder.rglob(f"*{MANIFEST}"))
+    manifests = (json.loads(file.read_text()) for file in folder.rglob(f"*{MANIFEST_SUFFIX}"))
     return [one["revision"] for one in manifests if one.get("survivor")]

@@ -72,7 +72,7 @@ def take_lock(url: str, holder: str) -> None:
 def write(keys: Keys) -> None:
     for first in range(0, COUNT, AT_ONCE):
         texts = [f"/orders/{n:05}".encode() for n in range(first, first + AT_ONCE)]
-        wanted = [Difference(wanted=Entry(key=t, value=t), present=None) for t in texts]
+        wanted = [Difference(in_backup=Entry(key=t, value=t), in_cluster=None) for t in texts]
         assert keys.put_back(wanted) == []
 
 

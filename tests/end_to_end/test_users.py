@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.schedulers import LASTING, PROBES
@@ -60,7 +60,7 @@ def test_users_are_switched_on_and_off(version: str, tmp_path: Path) -> None:
             here.etcdctl("auth", "enable", user="")
             stays_healthy(here)
         # etcd itself refuses a client that asked for a token just before users were enabled.
-        assert [failure for failure in writer.failures if not lacks_access(failure.error)] == []
+        assert [failure for failure in writer.failures if not is_access_denied(failure.error)] == []
         assert here.etcds() == before
         until(lambda: not here.scheduler.findings(), "nothing is found wrong")
         here.destroy("etcd-1")

@@ -15,7 +15,7 @@ from etcdmesos.adapters.sandbox.files import sha256_of, size_of
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.cluster.state.commands import PublishChanges
 from etcdmesos.config import member_disk
-from etcdmesos.etcd.disk_budget import LOG_FILES, MEBIBYTE, PROGRAMS
+from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, MEBIBYTE, PROGRAMS_BYTES
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Room, SaveSnapshot, WriteExtended
 from etcdmesos.protocol.orders import Tool
@@ -40,7 +40,7 @@ def age(member, database):
         put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"x" * 100_000))
         while member.status().db_size < database:
             call(rpc.TxnRequest(success=[put]), PATIENCE)
-        while len(wal.files_of(member.folder / "data")) < LOG_FILES:
+        while len(wal.files_of(member.folder / "data")) < DEFAULT_KEPT_LOG_FILES:
             call(rpc.TxnRequest(failure=[put]), PATIENCE)
 
 
@@ -50,7 +50,7 @@ def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
     room = Room(limit=quota.disk.size)
     tool = tmp_path / "etcdutl"
     shutil.copy(binary(VERSION, tool.name), tool)
-    (tmp_path / "other-programs").write_bytes(bytes(PROGRAMS - tool.stat().st_size))
+    (tmp_path / "other-programs").write_bytes(bytes(PROGRAMS_BYTES - tool.stat().st_size))
     with (
         etcd_cluster(VERSION, 1, tmp_path, "--backend-batch-limit=10") as cluster,
         closing(Reseed(posted, sandbox=tmp_path, binary=str(binary(VERSION)))) as work,

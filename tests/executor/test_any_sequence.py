@@ -102,7 +102,7 @@ class AnySequence(RuleBasedStateMachine):
 
     @invariant()
     def a_task_with_data_never_fails(self) -> None:
-        ending = self.world.model.ending
+        ending = self.world.model.final_status
         assert not (self.world.started and ending and ending.state == "TASK_FAILED")
 
     @rule(leader=st.sampled_from([MEMBER_ID, ""]), learner=st.booleans())
@@ -144,7 +144,7 @@ class AnySequence(RuleBasedStateMachine):
             world.settle()
             world.pass_time(1.0)
         assert world.exit is not None, f"still {world.model.phase}"
-        task, leave_at = world.model.task, world.model.leave_at
+        task, leave_at = world.model.task, world.model.exit_deadline
         if world.refused_end:
             return  # that it has ended is the agent's to say then
         if task is not None and world.subscribed and leave_at is not None and world.now < leave_at:

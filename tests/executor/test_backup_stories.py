@@ -185,4 +185,4 @@ def test_no_secret_is_shown() -> None:
     world.order(backup())
     assert "planted" not in repr(world.model)
     assert "planted" not in repr(world.of(SendBackup))
-    assert "planted" not in world.model.remark
+    assert "planted" not in world.model.log_message

@@ -112,7 +112,7 @@ def test_a_certificate_that_cannot_be_used_changes_nothing() -> None:
     world = serving()
     world.order(signed("for another key"))
     world.fail(world.of(InstallCertificate)[0], "key values mismatch")
-    assert "key values mismatch" in world.model.remark
+    assert "key values mismatch" in world.model.log_message
     asked = len(world.certificate_requests)
     world.pass_time(61.0)
     world.settle()

@@ -292,7 +292,7 @@ def test_every_cell_is_a_legal_step_or_an_illegal_event(phase: str, name: str) -
         assert step.model.phase in DEFINITION.states
         assert step.wake_at is None or step.wake_at > world.now + 0.01
         if phase in DEFINITION.final:
-            assert evolve(step.model, remark="", save_at=None) == evolve(model, remark="")
+            assert evolve(step.model, log_message="", save_at=None) == evolve(model, log_message="")
 
 
 def test_the_worlds_reach_every_phase() -> None:

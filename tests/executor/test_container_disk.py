@@ -9,7 +9,7 @@ import pytest
 from etcdmesos.adapters.sandbox.files import NotInSandbox, free_bytes
 from etcdmesos.adapters.sandbox.own_data import move_in
 from etcdmesos.adapters.sandbox.reseed import ContainerDisk
-from etcdmesos.etcd.disk_budget import MARGIN
+from etcdmesos.etcd.disk_budget import MARGIN_BYTES
 from etcdmesos.executor.commands import Room
 from etcdmesos.executor.events import KeptRemoved
 from tests.executor.scripted_agent import ScriptedAgent
@@ -39,7 +39,7 @@ def sandbox(tmp_path):
 
 
 def room(mib):
-    return Room(limit=mib * MIB + MARGIN, spare=KEPT[:2], set_aside=KEPT[2:])
+    return Room(limit=mib * MIB + MARGIN_BYTES, spare=KEPT[:2], set_aside=KEPT[2:])
 
 
 def left(sandbox):

@@ -17,7 +17,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.mesos.master_state import last_words
+from etcdmesos.mesos.master_state import summarize_stderr
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.scripted_agent import ScriptedAgent
@@ -410,6 +410,6 @@ def test_one_that_its_agent_does_not_understand(daemon: Daemon, tmp_path: Path, 
             LIBPROCESS_SSL_CA_FILE=trusted.ca_file,
         )
         until(lambda: "not subscribed" in stderr.read_text(), "it says why")
-    words = f"its stderr ends with: {last_words(stderr.read_text())}"
+    words = f"its stderr ends with: {summarize_stderr(stderr.read_text())}"
     status = TaskStatus(task_id=TASK, state=TaskState.FAILED, last_words=words)
     assert "--executor_environment_variables" in status.cause

@@ -30,7 +30,7 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd
 from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import ExecutorRecord, Held
-from etcdmesos.executor.plans import arguments
+from etcdmesos.executor.plans import member_arguments
 from etcdmesos.statemachine.step import Event
 from tests.executor.test_agent import Posted
 from tests.executor.test_daemon import gone
@@ -123,7 +123,7 @@ def test_a_member_behind_a_nat_listens_where_its_agent_does(
     ports = (spec.peer_port, spec.client_port)
     process.submit(evolve(PREPARE, host=spec.host, ports=ports))
     spec = evolve(spec, listens_on=posted.next(ev.EtcdPrepared).listens_on)
-    process.submit(StartEtcd(run=1, arguments=arguments(spec, PREPARE.data_directory)))
+    process.submit(StartEtcd(run=1, arguments=member_arguments(spec, PREPARE.data_directory)))
     posted.next(ev.EtcdStarted)
     assert spec.client_url == f"http://127.0.0.5:{spec.client_port}"
     gateway = Gateway(spec.client_url, PATIENCE)

@@ -21,10 +21,10 @@ from etcdmesos.executor.commands import (
     StartEtcd,
 )
 from etcdmesos.executor.controller import may_run
-from etcdmesos.executor.crashes import no_process
-from etcdmesos.executor.holding import let_run
+from etcdmesos.executor.crashes import mark_etcd_exited
+from etcdmesos.executor.holding import end_hold
 from etcdmesos.executor.model import ExecutorRecord
-from etcdmesos.executor.orders import take_message
+from etcdmesos.executor.orders import handle_message
 from etcdmesos.protocol.orders import ExecutorState, Hold, Release, decode, encode
 from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.exploration import explore
@@ -214,13 +214,13 @@ def test_hold_and_release(orders, exits, faults, seconds):
 
 
 def ignores_the_epoch(context):
-    return take_message(context.with_record(epoch=0))
+    return handle_message(context.with_record(epoch=0))
 
 
 def ignores_the_generation(context):
     if isinstance(decode(context.event.data), Release):
         context = context.with_record(generation=0)
-    return take_message(context)
+    return handle_message(context)
 
 
 def ignores_a_failed_save(context):
@@ -228,11 +228,11 @@ def ignores_a_failed_save(context):
 
 
 def does_not_wait_for_the_exit(context):
-    return context.model.record.held is not None and context.model.etcd.signalled == SIGKILL
+    return context.model.record.held is not None and context.model.etcd.last_signal == SIGKILL
 
 
 def assumes_that_a_hold_stopped_etcd(context):
-    return let_run(no_process(context))
+    return end_hold(mark_etcd_exited(context))
 
 
 def never_kills(context):
@@ -246,11 +246,17 @@ def misses_an_early_release(context):
 @pytest.mark.parametrize(
     ("name", "bug", "orders", "seconds", "message"),
     [
-        ("take_message", ignores_the_epoch, TWO_SCHEDULERS, 0, "without a valid release"),
-        ("take_message", ignores_the_generation, TWO_ATTEMPTS, 0, "without a valid release"),
-        ("save_failed", ignores_a_failed_save, ONE_ATTEMPT, 0, "confirmed but not stored"),
-        ("held_fast", does_not_wait_for_the_exit, ONE_ATTEMPT, GRACE, "runs during a confirmed"),
-        ("let_run", assumes_that_a_hold_stopped_etcd, ONE_ATTEMPT, 0, "two etcds run"),
+        ("handle_message", ignores_the_epoch, TWO_SCHEDULERS, 0, "without a valid release"),
+        ("handle_message", ignores_the_generation, TWO_ATTEMPTS, 0, "without a valid release"),
+        ("roll_back_record", ignores_a_failed_save, ONE_ATTEMPT, 0, "confirmed but not stored"),
+        (
+            "hold_complete",
+            does_not_wait_for_the_exit,
+            ONE_ATTEMPT,
+            GRACE,
+            "runs during a confirmed",
+        ),
+        ("end_hold", assumes_that_a_hold_stopped_etcd, ONE_ATTEMPT, 0, "two etcds run"),
         ("begin_holding", never_kills, (hold(),), 0, "waits forever while holding"),
         ("may_run", misses_an_early_release, ONE_ATTEMPT, 0, "waits forever while holding"),
     ],

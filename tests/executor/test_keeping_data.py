@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, StartEtcd, Subscribe
 from etcdmesos.executor.crashes import REMOVED
-from etcdmesos.executor.settings import RESTART_PAUSE_MAX, RESTARTS_MAX, STAYS_UP
+from etcdmesos.executor.settings import RESTART_PAUSE_MAX, RESTARTS_MAX, STABLE_UPTIME_SECONDS
 from etcdmesos.protocol.member_spec import DOWN, LOADING, Down
 from etcdmesos.protocol.orders import CheckLog, DescribeCopy, ExecutorState, encode
 from tests.executor.reseeds import held, hold, release, seed
@@ -124,7 +124,7 @@ def test_an_etcd_that_stays_up_is_not_down_although_it_does_not_answer() -> None
     restart(world)
     world.fail(world.of(ProbeMember)[0])
     assert DOWN in data(world)
-    world.pass_time(STAYS_UP)
+    world.pass_time(STABLE_UPTIME_SECONDS)
     world.fail(world.of(ProbeMember)[0])
     world.settle()
     assert DOWN not in data(world)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.etcd.errors import LONGEST, last_words
-from etcdmesos.executor.observe import how_it_ended
+from etcdmesos.etcd.errors import MAX_ERROR_CHARACTERS, last_error_in_log
+from etcdmesos.executor.observe import describe_exit
 from tests.free_ports import free_port
 from tests.real_etcd import VERSIONS, binary
 from tests.waiting import LIMIT
@@ -26,7 +26,7 @@ def ended(version: str, folder: Path, *options: str) -> str:
         timeout=LIMIT,
         check=False,
     )
-    return how_it_ended(done.returncode, done.stdout)
+    return describe_exit(done.returncode, done.stdout)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -59,9 +59,9 @@ def listening() -> tuple[str, ...]:
 def test_a_name_in_the_log_is_shown_as_text() -> None:
     """Whoever reads it may have a terminal."""
     log = json.dumps({"level": "fatal", "msg": "no \x1b[31mpeer", "error": "y" * 999, "key": "s"})
-    said = last_words(log)
+    said = last_error_in_log(log)
     assert said.startswith(r"no \x1b[31mpeer: yyy")
-    assert len(said) == LONGEST
+    assert len(said) == MAX_ERROR_CHARACTERS
 
 
 @pytest.mark.parametrize(
@@ -79,13 +79,13 @@ def test_of_a_log_that_a_full_disk_has_cut_off_people_see_what_there_is(
     fatal = '{"level":"fatal","caller":"batch_tx.go:282","msg":"failed to commit tx",'
     fatal += '"error":"write db: no space left on device","stacktrace":"go.etcd.io'
     log = '{"level":"info","msg":"serving"}\n' + fatal[:left]
-    assert said in how_it_ended(1, log)
-    assert "{" not in how_it_ended(1, log)
+    assert said in describe_exit(1, log)
+    assert "{" not in describe_exit(1, log)
 
 
 def test_an_orderly_end_has_no_reason() -> None:
     """Errors of long ago are in every log."""
     log = json.dumps({"level": "error", "msg": "failed to reach a peer", "error": "refused"})
-    assert how_it_ended(0, log) == "exited with status 0"
-    assert how_it_ended(-15, log) == "was killed by signal 15"
-    assert how_it_ended(1, "") == "exited with status 1"
+    assert describe_exit(0, log) == "exited with status 0"
+    assert describe_exit(-15, log) == "was killed by signal 15"
+    assert describe_exit(1, "") == "exited with status 1"

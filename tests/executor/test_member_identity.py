@@ -17,7 +17,7 @@ from etcdmesos.adapters.certificates.authority import (
 )
 from etcdmesos.adapters.certificates.identity import check
 from etcdmesos.adapters.sandbox.member_identity import MemberIdentity, NoIdentity
-from etcdmesos.certificates.contents import DAY, members_name, of_member
+from etcdmesos.certificates.contents import DAY, member_contents, members_name
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
 from etcdmesos.executor.events import CommandDone, CommandFailed, KeyMade
@@ -48,8 +48,8 @@ class Member:
 
     def install(self, by, *, clock=0.0, lifetime=HOUR, key=""):
         """By a scheduler whose clock is so many seconds ahead."""
-        contents = of_member(
-            framework="f", member="m", places=["h"], now=time.time() + clock, lifetime=lifetime
+        contents = member_contents(
+            framework="f", member="m", hosts=["h"], now=time.time() + clock, lifetime=lifetime
         )
         return self.take(by.sign((key or self.public_key).encode(), contents).decode(), by)
 
@@ -101,8 +101,8 @@ def test_a_scheduler_whose_clock_was_set_signs_for_the_present(member) -> None:
     """It looked at its clock when it started, which may have been wrong by hours then."""
     by, signed = authority(member.folder, "a"), queue.Queue()
     port = CertificatePort(signed.put, by)
-    contents = of_member(
-        framework="f", member="m", places=["h"], now=time.time() + 10 * HOUR, lifetime=HOUR
+    contents = member_contents(
+        framework="f", member="m", hosts=["h"], now=time.time() + 10 * HOUR, lifetime=HOUR
     )
     port.submit(SignCertificate(task_id="t", public_key=member.public_key, contents=contents))
     answer = signed.get(timeout=WITHIN)

@@ -25,7 +25,7 @@ from etcdmesos.adapters.sandbox.own_data import MOVED_FILE, DataOutOfSight, NoSu
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
-from etcdmesos.executor.plans import arguments
+from etcdmesos.executor.plans import member_arguments
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.test_agent import Posted
 from tests.executor.test_log_end import state, write_log
@@ -60,7 +60,7 @@ class Task:
         """Start it; its member id once it serves."""
         self.prepare(own)
         self.posted.next(ev.EtcdPrepared)
-        self.process.submit(StartEtcd(run=1, arguments=arguments(self.spec, DATA)))
+        self.process.submit(StartEtcd(run=1, arguments=member_arguments(self.spec, DATA)))
         self.posted.next(ev.EtcdStarted)
         gateway = Gateway(self.spec.client_url, PATIENCE)
         until(lambda: serves(gateway), "etcd serves")

@@ -26,7 +26,7 @@ from etcdmesos.executor.commands import (
 from etcdmesos.executor.controller import check
 from etcdmesos.executor.events import KeptRemoved
 from etcdmesos.executor.model import Held
-from etcdmesos.executor.settings import ROOM_LOOK_EVERY
+from etcdmesos.executor.settings import SPACE_CHECK_INTERVAL
 from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Step
 from tests.executor.reseeds import (
@@ -188,7 +188,7 @@ def test_what_is_no_order_is_ignored(data: bytes) -> None:
     saves = len(world.saved)
     world.feed(ev.MessageReceived(data=data))
     assert len(world.saved) == saves
-    assert world.model.remark.startswith("ignored")
+    assert world.model.log_message.startswith("ignored")
 
 
 def test_an_order_for_another_task_is_not_ours() -> None:
@@ -689,7 +689,7 @@ def test_what_is_kept_makes_room_beside_a_growing_database() -> None:
     world.feed(KeptRemoved(paths=spare[:1]))
     world.settle()
     assert world.report.kept == spare[1:]
-    world.pass_time(ROOM_LOOK_EVERY + 0.1)
+    world.pass_time(SPACE_CHECK_INTERVAL + 0.1)
     assert [look.room for look in world.of(RemoveKept)] == [evolve(room, spare=())]
 
 

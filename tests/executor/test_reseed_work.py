@@ -231,7 +231,7 @@ def test_a_copy_has_longer_to_read_a_large_database(
     """Two minutes are not enough on every disk."""
     survivor.kill()
     monkeypatch.setattr(data_copy, "COPY_SERVES_WITHIN", 0.0)
-    monkeypatch.setattr(data_copy, "COPIED", 64 * 1024)
+    monkeypatch.setattr(data_copy, "COPY_BYTES_PER_SECOND", 64 * 1024)
     work.submit(COPY)
     posted.next(ev.SnapshotSaved)
 

@@ -24,8 +24,8 @@ from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.settings import (
     PROBE_INTERVAL,
     RESTARTS_MAX,
-    TOOL_AFTER,
-    TOOL_AGAIN,
+    TOOL_FETCH_DELAY,
+    TOOL_RETRY_SECONDS,
     UNHEALTHY_AFTER,
 )
 from etcdmesos.protocol.member_spec import LOADING
@@ -86,13 +86,13 @@ def test_the_tool_that_restores_is_fetched_before_it_is_needed() -> None:
     world.feed(launched())
     world.settle()
     assert not world.of(FetchTool)
-    world.pass_time(TOOL_AFTER)
+    world.pass_time(TOOL_FETCH_DELAY)
     [fetching] = world.of(FetchTool)
     assert fetching.tool == TOOL
     world.fail(fetching)
-    world.pass_time(TOOL_AGAIN)
+    world.pass_time(TOOL_RETRY_SECONDS)
     world.end(*world.of(FetchTool))
-    world.pass_time(TOOL_AGAIN)
+    world.pass_time(TOOL_RETRY_SECONDS)
     assert not world.of(FetchTool)
 
 
@@ -612,7 +612,10 @@ def test_an_agent_that_refuses_after_the_recovery_timeout_is_quoted_in_the_log()
     world.pass_time(SETTINGS.backoff_max)
     world.fail(world.of(Subscribe)[0], "the agent answered 400", rejected=True)
     assert world.model.phase == "stopping"
-    assert world.model.remark == "stopping: the agent is permanently lost (the agent answered 400)"
+    assert (
+        world.model.log_message
+        == "stopping: the agent is permanently lost (the agent answered 400)"
+    )
 
 
 def test_without_checkpoint_the_agent_is_not_waited_for() -> None:

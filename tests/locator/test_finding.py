@@ -10,15 +10,15 @@ from hypothesis import strategies as st
 
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.choice import (
-    SEEDING,
-    Announced,
-    Answers,
+    SEEDING_PHASES,
+    Announcement,
     Cluster,
+    MemberResponses,
     NotFound,
-    announced,
-    choose,
-    hints,
-    present,
+    choose_cluster,
+    current_frameworks,
+    hints_from_frameworks,
+    parse_announcement,
 )
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.definition import read
@@ -87,7 +87,7 @@ def test_hints_are_running_tasks_and_the_scheduler() -> None:
         task(4, cluster="another"),
         task(5, token="c-fw-0-1"),
     )
-    found = hints([framework(*tasks)], "c")
+    found = hints_from_frameworks([framework(*tasks)], "c")
     assert found.admin_urls == ("http://10.0.0.9:23400",)
     [url] = found.client_urls
     assert url == "http://" + task(1).labels["etcd-mesos/host"] + ":31001"
@@ -95,22 +95,22 @@ def test_hints_are_running_tasks_and_the_scheduler() -> None:
 
 def test_members_on_their_way_to_tls_are_asked_in_the_clear() -> None:
     """By whoever may have no certificate yet, also while no scheduler tells."""
-    [url] = hints([framework(task(1, certified="true"))], "c").client_urls
+    [url] = hints_from_frameworks([framework(task(1, certified="true"))], "c").client_urls
     assert url.startswith("http://")
 
 
 def test_a_link_that_is_no_address_is_no_scheduler() -> None:
     """-framework-weburi may name anything."""
-    assert hints([framework(webui_url="the wiki/etcd")], "c").admin_urls == ()
-    assert hints([framework(webui_url="")], "c").admin_urls == ()
+    assert hints_from_frameworks([framework(webui_url="the wiki/etcd")], "c").admin_urls == ()
+    assert hints_from_frameworks([framework(webui_url="")], "c").admin_urls == ()
 
 
 def test_an_inactive_framework_counts_only_while_none_is_active() -> None:
     """A scheduler that is away does not hide its cluster; one that lost its record does not
     confuse it with the new one."""
     active, away = framework(), framework(id="fw-0", active=False)
-    assert present([away, active]) == (active,)
-    assert present([away]) == (away,)
+    assert current_frameworks([away, active]) == (active,)
+    assert current_frameworks([away]) == (away,)
 
 
 # What the scheduler tells
@@ -118,27 +118,27 @@ def test_an_inactive_framework_counts_only_while_none_is_active() -> None:
 
 def test_the_acting_scheduler_announces_its_cluster() -> None:
     """The id, and whom to ask for the rest."""
-    assert announced(stats(), "c") == Announced(
+    assert parse_announcement(stats(), "c") == Announcement(
         cluster_id=ID, client_urls=("http://10.0.0.1:31001",), why="nothing"
     )
-    assert announced(stats(cluster_id="", members=[]), "c") == Announced(
+    assert parse_announcement(stats(cluster_id="", members=[]), "c") == Announcement(
         cluster_id="", why="nothing"
     )
     for phase in ("reseeding", "restoring"):
-        seeding = announced(stats(phase=phase), "c")
+        seeding = parse_announcement(stats(phase=phase), "c")
         assert seeding is not None
         assert seeding.reseeding
 
 
 def test_the_phase_is_one_of_the_chart() -> None:
     """Renamed there, it would be forgotten here."""
-    assert set(SEEDING) <= set(read("cluster").states)
+    assert set(SEEDING_PHASES) <= set(read("cluster").states)
 
 
 @pytest.mark.parametrize("role", ["standby", "suspended"])
 def test_a_standby_announces_nothing(role: str) -> None:
     """It knows the record at best, and perhaps an old one."""
-    assert announced(stats(role=role), "c") is None
+    assert parse_announcement(stats(role=role), "c") is None
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_a_standby_announces_nothing(role: str) -> None:
 def test_somebody_else_announces_nothing(body: Any) -> None:
     """Another cluster's scheduler, or no scheduler at all."""
     with pytest.raises(ValueError):
-        announced(body, "c")
+        parse_announcement(body, "c")
 
 
 # Which of the answers counts
@@ -167,10 +167,10 @@ LISTS = st.lists(
 def test_the_cluster_that_counts(lists: list[MemberList], counts: str, found: str) -> None:
     """It, and no other one, is found; and while nobody knows which it is, two answers are none."""
     ids = {one.cluster_id for one in lists}
-    answers = Answers(lists=lists, failures=["x: no"])
+    answers = MemberResponses(lists=lists, failures=["x: no"])
     refused: NotFound | None = None
     try:
-        chosen = choose(answers, counts=counts, found=found)
+        chosen = choose_cluster(answers, current_id=counts, last_found_id=found)
     except NotFound as error:
         refused = error
     if refused is None:
@@ -184,23 +184,25 @@ def test_the_cluster_that_counts(lists: list[MemberList], counts: str, found: st
 def test_a_reseeded_cluster_is_not_followed_before_it_is_announced() -> None:
     """What answers at the known endpoints is another cluster: the known one counts no more, and the
     new one not yet."""
-    answers = Answers(lists=[listing(listed(1), cluster_id=OTHER_ID)])
+    answers = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
     with pytest.raises(NotFound, match="has not announced") as caught:
-        choose(answers, counts=ID, found=ID)
+        choose_cluster(answers, current_id=ID, last_found_id=ID)
     assert caught.value.outdated
-    assert choose(answers, counts=OTHER_ID, found=ID) == cluster(1, cluster_id=OTHER_ID)
+    assert choose_cluster(answers, current_id=OTHER_ID, last_found_id=ID) == cluster(
+        1, cluster_id=OTHER_ID
+    )
 
 
 def test_old_members_that_live_are_no_endpoints() -> None:
     """Once another cluster is announced the old one counts no more, found or not."""
-    answers = Answers(lists=[listing(listed(1), cluster_id=ID)])
+    answers = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
     with pytest.raises(NotFound) as caught:
-        choose(answers, counts=OTHER_ID, found=ID)
+        choose_cluster(answers, current_id=OTHER_ID, last_found_id=ID)
     assert caught.value.outdated
 
 
 def test_a_lost_quorum_outdates_nothing() -> None:
     """Members that answer for no quorum are kept: they may again in a moment."""
     with pytest.raises(NotFound, match="no member can reach a quorum: a: timeout") as caught:
-        choose(Answers(failures=["a: timeout"]), counts=ID, found=ID)
+        choose_cluster(MemberResponses(failures=["a: timeout"]), current_id=ID, last_found_id=ID)
     assert not caught.value.outdated

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.mesos import json_text
-from etcdmesos.mesos.json_text import JsonPieces, Path
+from etcdmesos.mesos.json_text import JsonStreamParser, Path
 
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text()
 DOCUMENTS = st.recursive(
@@ -32,7 +32,7 @@ def put_together(blocks: list[bytes], depth: int) -> Any:
             else:
                 above[path[-1]] = value
 
-    pieces = JsonPieces(
+    pieces = JsonStreamParser(
         opened=lambda path, is_object: put(path, {} if is_object else []),
         piece=put,
         depths={"deeper": depth + 2},

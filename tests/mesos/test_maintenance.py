@@ -7,7 +7,7 @@ import math
 
 import pytest
 
-from etcdmesos.mesos.offers import MachineWindow, ScheduleReading, Unavailability
+from etcdmesos.mesos.offers import MachineWindow, ScheduleParser, Unavailability
 
 HOUR = {"start": {"nanoseconds": 60 * 10**9}, "duration": {"nanoseconds": 3600 * 10**9}}
 FOR_EVER = {"start": {"nanoseconds": 60 * 10**9}}
@@ -15,7 +15,7 @@ FOR_EVER = {"start": {"nanoseconds": 60 * 10**9}}
 
 def read(body: bytes) -> tuple[MachineWindow, ...]:
     """Byte by byte."""
-    reading = ScheduleReading()
+    reading = ScheduleParser()
     for byte in body:
         reading.feed(bytes([byte]))
     return reading.result()
@@ -47,9 +47,9 @@ def test_what_is_no_schedule_is_refused(body: bytes) -> None:
 def test_a_machine_is_found_by_what_the_operator_wrote() -> None:
     """Host names in any case; all that is given has to fit."""
     window = Unavailability(start=0.0, end=1.0)
-    assert MachineWindow(hostname="Node1", window=window).is_of("node1", "10.0.0.1")
-    assert MachineWindow(ip="10.0.0.1", window=window).is_of("node1", "10.0.0.1")
-    assert not MachineWindow(hostname="node1", ip="10.0.0.2", window=window).is_of(
+    assert MachineWindow(hostname="Node1", window=window).matches_agent("node1", "10.0.0.1")
+    assert MachineWindow(ip="10.0.0.1", window=window).matches_agent("node1", "10.0.0.1")
+    assert not MachineWindow(hostname="node1", ip="10.0.0.2", window=window).matches_agent(
         "node1", "10.0.0.1"
     )
-    assert not MachineWindow(window=window).is_of("node1", "10.0.0.1")
+    assert not MachineWindow(window=window).matches_agent("node1", "10.0.0.1")

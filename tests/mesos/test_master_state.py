@@ -12,9 +12,9 @@ import pytest
 from etcdmesos.mesos.master_state import (
     ListedTask,
     MasterState,
-    QuotaReading,
-    StateReading,
-    TasksReading,
+    QuotaParser,
+    StateParser,
+    TasksParser,
 )
 from etcdmesos.mesos.tasks import TaskState
 
@@ -24,14 +24,14 @@ def read(state: Any, framework_name: str) -> MasterState:
 
 
 def read_body(body: Iterable[bytes], framework_name: str) -> MasterState:
-    reading = StateReading(framework_name)
+    reading = StateParser(framework_name)
     for data in body:
         reading.feed(data)
     return reading.result()
 
 
 def read_tasks(body: bytes) -> Mapping[str, tuple[ListedTask, ...]]:
-    reading = TasksReading()
+    reading = TasksParser()
     reading.feed(body)
     return reading.result()
 
@@ -77,7 +77,7 @@ def test_agents() -> None:
 )
 def test_what_the_master_never_offers(agent: dict[str, Any], role: str, why: str) -> None:
     """Agents without a place for us, however much is free there."""
-    reading = StateReading("etcd-c", role)
+    reading = StateParser("etcd-c", role)
     reading.feed(json.dumps({"slaves": [{"id": "S0", **agent}], "frameworks": []}).encode())
     assert reading.result().withheld == ({"S0": why} if why else {})
 
@@ -87,7 +87,7 @@ def test_what_the_quota_of_a_role_leaves() -> None:
     quota = {"limit": {"cpus": 4.0, "mem": 900.0}, "consumed": {"cpus": 1.0, "disk": 9.0}}
     roles = [{"name": "db", "quota": quota}, {"name": "db/etcd", "quota": {"limit": {}}}]
     for role, left in {"db": {"cpus": 3.0, "mem": 900.0}, "db/etcd": {}, "new": {}}.items():
-        reading = QuotaReading(role)
+        reading = QuotaParser(role)
         reading.feed(json.dumps({"roles": [{"name": "*"}, *roles]}).encode())
         assert reading.result() == left
 

@@ -13,10 +13,10 @@ from etcdmesos.mesos.resources import (
     Resource,
     lowest_ports,
     port_ranges,
+    scalar_total,
     subtract_scalars,
     take_ports,
     take_scalar,
-    total,
     without_ports,
 )
 
@@ -58,7 +58,7 @@ def usable(resources: list[Resource]) -> set[int]:
     return {
         port
         for r in resources
-        if r.plain
+        if r.usable
         for rng in r.ranges
         for port in range(max(1, rng.begin), rng.end + 1)
     }
@@ -67,14 +67,14 @@ def usable(resources: list[Resource]) -> set[int]:
 @given(scalars, st.integers(0, 9000))
 def test_taking_a_scalar(resources: list[Resource], wanted: int) -> None:
     """Exactly the amount is taken out of what is plain, or ValueError says it is not there."""
-    plain = [r for r in resources if r.plain]
+    plain = [r for r in resources if r.usable]
     if thousandths(plain, "cpus") < wanted:
         with pytest.raises(ValueError, match="cpus wanted"):
             take_scalar(resources, "cpus", wanted / 1000)
         return
     taken = take_scalar(resources, "cpus", wanted / 1000)
     assert thousandths(taken, "cpus") == wanted
-    assert all(part.name == "cpus" and part.plain and part.amount > 0 for part in taken)
+    assert all(part.name == "cpus" and part.usable and part.amount > 0 for part in taken)
     left = subtract_scalars(resources, taken)
     assert thousandths(left, "cpus") == thousandths(resources, "cpus") - wanted
     assert thousandths(left, "mem") == thousandths(resources, "mem")
@@ -96,8 +96,10 @@ def test_taking_again_and_again_never_takes_too_much(
             break
         left = subtract_scalars(left, taken)
         sum_taken += wanted
-    assert sum_taken <= thousandths([r for r in resources if r.plain], "cpus")
-    assert round(total(left, "cpus") * 1000) + sum_taken == round(total(resources, "cpus") * 1000)
+    assert sum_taken <= thousandths([r for r in resources if r.usable], "cpus")
+    assert round(scalar_total(left, "cpus") * 1000) + sum_taken == round(
+        scalar_total(resources, "cpus") * 1000
+    )
 
 
 @given(port_lists, st.integers(0, 12))
@@ -123,7 +125,7 @@ def test_taking_ports(resources: list[Resource], count: int) -> None:
         sorted(wanted)
     )
     for part in taken:
-        offering = [r for r in resources if r.tags == part.tags and r.plain]
+        offering = [r for r in resources if r.tags == part.tags and r.usable]
         for port in part.ranges:
             assert port.begin == port.end
             assert any(rng.begin <= port.begin <= rng.end for r in offering for rng in r.ranges)
@@ -187,8 +189,8 @@ def test_volumes_and_revocable_resources_are_not_plain() -> None:
         resource = Resource.from_json(
             {"name": "disk", "type": "SCALAR", "scalar": {"value": 9}, **extra}
         )
-        assert not resource.plain
-        assert total([resource], "disk") == 0.0
+        assert not resource.usable
+        assert scalar_total([resource], "disk") == 0.0
 
 
 def test_the_length_of_a_range() -> None:

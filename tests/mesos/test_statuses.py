@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN, REFUSED, TaskState, TaskStatus
+from etcdmesos.mesos.tasks import (
+    ALIVE,
+    DEAD,
+    MAY_RUN,
+    PRESUMED_GONE,
+    REFUSED,
+    TaskState,
+    TaskStatus,
+)
 
 
 def test_every_state_is_of_exactly_one_kind() -> None:
@@ -18,17 +26,17 @@ def test_every_state_is_of_exactly_one_kind() -> None:
 def test_what_a_state_proves(state: TaskState) -> None:
     """Dead and out of reach are never both true; an alive task is neither."""
     status = TaskStatus(task_id="t", state=state)
-    assert (status.dead, status.out_of_reach) == (
-        state in (*DEAD, *REFUSED) and state not in HEARSAY,
-        state in (*MAY_RUN, *HEARSAY),
+    assert (status.dead, status.unreachable) == (
+        state in (*DEAD, *REFUSED) and state not in PRESUMED_GONE,
+        state in (*MAY_RUN, *PRESUMED_GONE),
     )
 
 
-@pytest.mark.parametrize("state", HEARSAY)
+@pytest.mark.parametrize("state", PRESUMED_GONE)
 def test_hearsay_proves_nothing_by_itself(state: TaskState) -> None:
     """It does as the word of who was there (it has a uuid), or once the member is silent, too."""
     said = TaskStatus(task_id="t", state=state)
-    assert said.over
+    assert said.terminal
     assert not said.dead
     assert evolve(said, uuid="u").dead
     assert evolve(said, confirmed=True).dead

@@ -7,7 +7,7 @@ import json
 
 import attrs
 
-from etcdmesos.cluster.placement.places import choose
+from etcdmesos.cluster.placement.places import choose_placements
 from etcdmesos.cluster.tasks.launch import initial_cluster, new_member, server_task
 from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -18,7 +18,7 @@ from tests.locator.make import listed, listing
 
 def launched() -> Task:
     settings = make.settings(1, etcd_options=("--snapshot-count=7",))
-    (place,) = choose([make.offer("a-1")], 1, settings)
+    (place,) = choose_placements([make.offer("a-1")], 1, settings)
     member = new_member(place, 1, 1, settings)
     record = make.record(member, size=1)
     return server_task(member, place, record, settings)
@@ -52,7 +52,7 @@ def test_an_executor_of_its_own() -> None:
     ]
     variables = {v["name"]: v["value"] for v in executor["command"]["environment"]["variables"]}
     restorer = Tool(name="etcdutl", url="http://x/u", sha256="cd")
-    assert Tool.of(variables["ETCD_MESOS_RESTORE_TOOL"]) == restorer
+    assert Tool.parse(variables["ETCD_MESOS_RESTORE_TOOL"]) == restorer
     assert all(not uri["extract"] for uri in executor["command"]["uris"])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.placement.places import choose, own_place
+from etcdmesos.cluster.placement.places import choose_placements, restart_placement
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings, VolumeSettings, VolumeType
 from etcdmesos.cluster.tasks.launch import new_member, server_task
@@ -52,7 +52,7 @@ def free(*disks: Resource) -> Offer:
 
 def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_it() -> None:
     """The volume, cpus, memory and the ports are found again where they were reserved."""
-    (place,) = choose([free(scalar("disk", 4096.0))], 1, SETTINGS)
+    (place,) = choose_placements([free(scalar("disk", 4096.0))], 1, SETTINGS)
     member = new_member(place, 1, 1, SETTINGS)
     task = server_task(member, place, RECORD, SETTINGS)
     assert member.volume == 1024.0
@@ -61,19 +61,19 @@ def test_a_member_goes_on_with_what_was_reserved_for_it_and_others_do_not_take_i
     assert all(claim_of(one) == RECORD.claim_of("etcd-1") for one in kept)
     # The same again, as the next offer has it.
     back = offer(*(Resource.from_json(one.to_json()) for one in kept))
-    assert choose([back], 1, evolve(SETTINGS, volumes=None)) == ()
-    again = own_place([back], member, SETTINGS, RECORD.claim_of("etcd-1"))
+    assert choose_placements([back], 1, evolve(SETTINGS, volumes=None)) == ()
+    again = restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-1"))
     assert again is not None
     assert again.volume is not None
     assert volume_id(again.volume) == "etcd-1.fw"
-    assert own_place([back], member, SETTINGS, RECORD.claim_of("etcd-2")) is None
+    assert restart_placement([back], member, SETTINGS, RECORD.claim_of("etcd-2")) is None
     relaunched = server_task(member, again, RECORD, SETTINGS, own_data=True)
     assert relaunched.reserve == relaunched.create == ()
     # One that was killed for its memory gets more, where there is more.
     larger = evolve(SETTINGS, memory=1024.0)
     for spare, memory in ((600.0, 1024.0), (100.0, 512.0)):
         beside = offer(*back.resources, scalar("mem", spare))
-        place = own_place([beside], member, larger, RECORD.claim_of("etcd-1"))
+        place = restart_placement([beside], member, larger, RECORD.claim_of("etcd-1"))
         assert place is not None
         given = (*place.resources, *place.executor_resources)
         assert sum(one.amount for one in given if one.name == "mem") == memory
@@ -95,7 +95,7 @@ def test_a_volume_is_made_of_a_disk_of_its_kind_beside_the_sandbox(
 ) -> None:
     """A whole disk is taken whole."""
     volumes = evolve(SETTINGS.volumes, type=kind)
-    places = choose([free(*disks)], 1, evolve(SETTINGS, volumes=volumes))
+    places = choose_placements([free(*disks)], 1, evolve(SETTINGS, volumes=volumes))
     assert [one.volume.amount for one in places if one.volume] == ([] if size is None else [size])
 
 
@@ -105,4 +105,4 @@ def test_a_claim_is_read_from_labels_alone() -> None:
     mine = scalar("cpus", 1.0, role="etcd", reservation={"labels": claim.to_json()})
     other = scalar("cpus", 1.0, role="etcd", reservation={"principal": "somebody"})
     assert (claim_of(mine), claim_of(other)) == (claim, None)
-    assert (mine.plain, other.plain) == (False, True)
+    assert (mine.usable, other.usable) == (False, True)

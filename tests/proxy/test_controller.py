@@ -21,9 +21,9 @@ from etcdmesos.statemachine.testing import faulty_world
 from tests.locator.make import ID, OTHER_ID, cluster, listed, listing
 
 FOLLOWS = Front(
-    kind=FrontKind.GRPC_PROXY, follows=True, listen="127.0.0.1:1", advertise="127.0.0.1:1"
+    kind=FrontKind.GRPC_PROXY, syncs_members=True, listen="127.0.0.1:1", advertise="127.0.0.1:1"
 )
-STAYS = evolve(FOLLOWS, follows=False)
+STAYS = evolve(FOLLOWS, syncs_members=False)
 CONTROLLER = Controller()
 
 
@@ -71,7 +71,7 @@ def test_nothing_is_started_before_there_is_a_cluster() -> None:
     stage = Stage(FOLLOWS)
     assert stage.hear(TimerFired()) == (w.FindCluster(),)
     assert stage.hear(w.ClusterNotFound(why="no framework", outdated=False)) == ()
-    assert stage.model.why == "no framework"
+    assert stage.model.lookup_failure == "no framework"
     assert stage.wake_at == stage.now + 0.5
     assert stage.hear(TimerFired(), 0.5) == (w.FindCluster(),)
 
@@ -90,7 +90,7 @@ def test_a_front_that_follows_cannot_follow_everybody_at_once() -> None:
 
 def test_watches_are_not_merged_where_etcd_has_users() -> None:
     """Another front takes the place of one that would, and stays when users are switched off."""
-    stage = serving(evolve(FOLLOWS, with_users=FrontKind.GATEWAY))
+    stage = serving(evolve(FOLLOWS, kind_with_auth=FrontKind.GATEWAY))
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     assert signals(stage.hear(with_users)) == [signal.SIGTERM]
     [start] = starts(stage.hear(exited(1, -15)))

@@ -14,16 +14,18 @@ from etcdmesos.statemachine.step import CommandDone, CommandFailed
 from tests.locator.make import OTHER_ID, cluster
 
 CONTROLLER = proxy.Controller()
-FRONT = w.Front(kind=w.FrontKind.GRPC_PROXY, follows=False, listen="here:1", advertise="here:1")
+FRONT = w.Front(
+    kind=w.FrontKind.GRPC_PROXY, syncs_members=False, listen="here:1", advertise="here:1"
+)
 # With equal intervals, timers coincide, and the search has fewer moments to tell apart.
 SETTINGS = w.Settings(
     front=FRONT,
-    look_every=1,
-    look_again=1,
-    check_every=1,
+    lookup_interval=1,
+    lookup_retry_interval=1,
+    front_check_interval=1,
     grace=1,
-    restart_first=1,
-    member_check_again=1,
+    first_restart_delay=1,
+    member_recheck_interval=1,
 )
 CLUSTERS = (cluster(1), cluster(2, cluster_id=OTHER_ID))
 
@@ -143,7 +145,7 @@ def start_two(context):
     ("planted", "said"),
     [
         ({"start_front": start_two}, "a second front starts"),
-        ({"out_of_place": proxy.ending}, "clients still reach the old cluster"),
+        ({"front_must_stop": proxy.exit_requested}, "clients still reach the old cluster"),
         ({"kill_front": lambda context: context}, "does not settle: still stopping"),
     ],
 )

@@ -219,9 +219,9 @@ def test_the_old_proxy_forgets_whom_it_knew(tmp_path: Path, make_front: MakeFron
 
 def test_which_grpc_proxy_follows(make_front: MakeFront) -> None:
     """Debian's 3.4.23 knows no automatic sync, 3.5.30 does."""
-    follows = {v: make_front(v, FrontKind.GRPC_PROXY)[0].follows for v in VERSIONS}
+    follows = {v: make_front(v, FrontKind.GRPC_PROXY)[0].syncs_members for v in VERSIONS}
     assert follows == {VERSIONS[0]: False, VERSIONS[1]: True}
-    assert not make_front(VERSIONS[-1], FrontKind.GATEWAY)[0].follows
+    assert not make_front(VERSIONS[-1], FrontKind.GATEWAY)[0].syncs_members
 
 
 def test_a_front_that_follows_sends_nothing_to_a_learner(

@@ -31,7 +31,9 @@ class World:
     """A proxy for members 1, 2 and 3, in virtual time."""
 
     def __init__(self, kind=w.FrontKind.TCP, healthy=Condition.SERVING):
-        front = w.Front(kind=kind, follows=kind is not w.FrontKind.GATEWAY, listen="", advertise="")
+        front = w.Front(
+            kind=kind, syncs_members=kind is not w.FrontKind.GATEWAY, listen="", advertise=""
+        )
         self.model = w.Model(settings=w.Settings(front=front))
         self.lookup = w.ClusterFound(cluster=cluster(1, 2, 3))
         self.conditions = dict.fromkeys(range(1, 6), healthy)

@@ -13,7 +13,7 @@ import pytest
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity, last_usable, of_files
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
-from etcdmesos.certificates.contents import DAY, of_application, serving
+from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from tests.adapters.etcd.peers import peer
@@ -38,7 +38,7 @@ class Network(ExitStack):
         self._ca = Authority.read(str(folder / "ca.crt"), str(folder / "ca.key"))
 
     def identity(self, name):
-        issued = self._ca.issue(serving(of_application(name, time.time(), DAY), [name]))
+        issued = self._ca.issue(with_server_hosts(client_contents(name, time.time(), DAY), [name]))
         trusted = self._ca.certificates
         return Identity(authorities=trusted, certificate=issued.certificate, key=issued.key)
 

@@ -7,7 +7,7 @@ import pytest
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import IllegalEvent
-from etcdmesos.statemachine.asking import interrupted, under_way
+from etcdmesos.statemachine.asking import commands_to_save, interrupted_requests
 from etcdmesos.statemachine.context import Stateful
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import parse
@@ -111,7 +111,7 @@ def test_each_command_is_under_way_once_and_ends_by_itself():
     assert step.commands == (Switch(lamp=1), Switch(lamp=2))
     step = lamps.step(step.model, CommandUnknown(command=Switch(lamp=1), reason="lost"), 1.0)
     assert (step.commands, step.wake_at) == ((), 2.0)
-    assert under_way(step.model.commands_asked) == (Switch(lamp=2),)
+    assert commands_to_save(step.model.commands_asked) == (Switch(lamp=2),)
     step = lamps.step(step.model, CommandDone(command=Switch(lamp=2)), 2.0)
     assert step.commands == (Switch(lamp=1),)
     step = lamps.step(step.model, CommandDone(command=Switch(lamp=1)), 2.5)
@@ -180,7 +180,7 @@ def test_what_is_asked_for_every_so_often():
 
 def test_after_a_restart_it_is_asked_for_again():
     lamps = controller(both)
-    model = Room(commands_asked=interrupted([Switch(lamp=2)]))
+    model = Room(commands_asked=interrupted_requests([Switch(lamp=2)]))
     assert set(lamps.step(model, TimerFired(), -5.0).commands) == {Switch(lamp=1), Switch(lamp=2)}
 
 

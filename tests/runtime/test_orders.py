@@ -12,15 +12,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.protocol.orders import (
-    KINDS,
+    MESSAGE_TYPES,
     BadMessage,
     Hold,
     Order,
     Report,
     TakeSnapshot,
+    command_type_name,
     decode,
     encode,
-    name_of,
 )
 
 
@@ -29,7 +29,7 @@ def _is_finite(message: Any) -> bool:
     return all(map(math.isfinite, numbers))
 
 
-messages = st.one_of([st.from_type(kind).filter(_is_finite) for kind in KINDS.values()])
+messages = st.one_of([st.from_type(kind).filter(_is_finite) for kind in MESSAGE_TYPES.values()])
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(), inner, max_size=3),
@@ -66,8 +66,8 @@ def test_a_field_nobody_knows_is_refused(message: Order | Report, name: str, val
 
 
 def test_each_order_has_a_name() -> None:
-    assert name_of(Hold) == "hold"
-    assert len(set(KINDS.values())) == len(KINDS)
+    assert command_type_name(Hold) == "hold"
+    assert len(set(MESSAGE_TYPES.values())) == len(MESSAGE_TYPES)
 
 
 def test_what_came_later_is_left_out_while_it_is_not_needed() -> None:

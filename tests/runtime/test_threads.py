@@ -42,7 +42,7 @@ class OfTest(Port):
         self.said = queue.SimpleQueue()
         super().__init__(self.said.put, OrderedWorker("of-test"))
 
-    def _patience(self, _command, /):
+    def _queue_timeout(self, _command, /):
         return self.patience
 
     def _carry_out(self, command, /):

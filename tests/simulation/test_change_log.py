@@ -25,7 +25,7 @@ def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
 
 
 def test_a_reseed_takes_the_last_writes_from_the_log() -> None:
-    assert durable(log_moments.the_survivor_lags()).reseeds[-1].recovered > 0
+    assert durable(log_moments.the_survivor_lags()).reseeds[-1].recovered_revisions > 0
 
 
 def test_segments_are_deleted_with_their_backups() -> None:

@@ -52,7 +52,7 @@ class Survivor:
         self.host.core.post(MessageReceived(data=encode(order)))
 
         def told() -> Report | None:
-            return self.host.core.model.reseed.told
+            return self.host.core.model.reseed.last_report
 
         clock = self.world.clock
         clock.run_while(

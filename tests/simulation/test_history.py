@@ -63,7 +63,7 @@ class ToldWorld(World):
         at = self.morning + timedelta(seconds=self.clock.now)
         for happening in happenings(log, fact.event, fact.before, fact.step, fact.now):
             log.add(happening, fact.now, at)
-        if fact.step.model.in_charge and self.clock.now >= self.kept_at + PAUSE:
+        if fact.step.model.may_change_record and self.clock.now >= self.kept_at + PAUSE:
             self.kept_at = self.clock.now
             kept.keep()
 

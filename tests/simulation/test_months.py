@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pickle
 
-from etcdmesos.cluster.observe.tasks import FORMER_TASKS
+from etcdmesos.cluster.observe.tasks import MAX_FORMER_TASKS
 from etcdmesos.simulation.world import World
 from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
 
@@ -21,6 +21,6 @@ def replaced(world: World, count: int) -> int:
 
 def test_it_holds_nothing_of_members_that_were_replaced_long_ago() -> None:
     world = healthy(None, agents=5, cluster_size=3)
-    few = replaced(world, FORMER_TASKS + 2)
+    few = replaced(world, MAX_FORMER_TASKS + 2)
     assert replaced(world, 12) < 1.2 * few
     assert world.scheduler.process == 1

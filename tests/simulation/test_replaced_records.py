@@ -20,7 +20,7 @@ def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
     world.run(30.0)
     world.records.restore(None)
     settle(world, 300.0)
-    assert durable(world).owner(removed.task.id) is not None
+    assert durable(world).member_of_task(removed.task.id) is not None
 
 
 def test_the_headline_may_be_unknown_while_the_record_is_outdated() -> None:

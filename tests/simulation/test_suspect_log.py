@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
-from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.simulation.schedule import settle
 from tests.simulation import corruption_moments as moments
 from tests.simulation.log_moments import followed
@@ -21,7 +21,7 @@ def test_the_log_is_read_again_and_a_backup_is_taken():
     world = moments.a_corrupt_leader_is_followed()
     assert has_marks(world)
     assert world.storage.sound_ones()[-1].reason == FOR_CHANGE_LOG
-    assert len(restorable(world.scheduler.model)) == 1
+    assert len(restorable_windows(world.scheduler.model)) == 1
     settle(world, 300.0)
 
 
@@ -48,8 +48,8 @@ def test_the_next_scheduler_marks_the_log(found):
 
 def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
     world = moments.a_wrong_history_is_stored()
-    reach(world, lambda: world.scheduler.model.comparison.last.differing)
-    [leader] = world.scheduler.model.comparison.last.differing
+    reach(world, lambda: world.scheduler.model.comparison.last_result.differing)
+    [leader] = world.scheduler.model.comparison.last_result.differing
     by_name(world)[leader].kill()
     world.run(120.0)
     assert has_marks(world)

@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.cluster.state.commands import VerifyBackup
-from etcdmesos.cluster.status.restore import of_a_restore
+from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.world import World
@@ -26,7 +26,7 @@ def assert_serves_the_first_clusters_writes(world: World) -> None:
 def assert_undo_is_complete(world: World) -> None:
     reach(world, lambda: phase(world) == "healthy")
     (restored,) = durable(world).restores
-    assert "may lack" not in of_a_restore(restored)
+    assert "may lack" not in describe_restore(restored)
     (undo,) = (backup for backup in world.storage.manifests() if backup.name == restored.before)
     assert purpose(undo) == {"reason": "before restore", "undo": True}
     roll_back(world, source=restored.before, at=END)
@@ -121,4 +121,4 @@ def test_the_result_says_what_the_undo_may_lack_if_no_data_can_be_copied() -> No
     world.run(2.0)
     (restored,) = durable(world).restores
     revision = world.storage.snapshots()[restored.before].revision
-    assert f"the undo may lack writes after revision {revision}," in of_a_restore(restored)
+    assert f"the undo may lack writes after revision {revision}," in describe_restore(restored)

@@ -15,8 +15,8 @@ from attrs import asdict
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.status.entry import HistoryKind, label_of
-from etcdmesos.cluster.status.reseed import result_of
+from etcdmesos.cluster.status.entry import HistoryKind, verdict_label
+from etcdmesos.cluster.status.reseed import recovery_history_entry
 from etcdmesos.units import duration, iso, iso_ms
 
 Event = Mapping[str, Any]
@@ -38,7 +38,7 @@ def _unlogged(events: Sequence[Event], record: Record) -> Iterator[Event]:
     could store its last events."""
     logged = {event["text"] for event in events}
     for one in record.recoveries:
-        if (entry := result_of(one)).text not in logged:
+        if (entry := recovery_history_entry(one)).text not in logged:
             earliest = iso_ms(one.at - 0.5)  # the record rounds to whole seconds
             yield {**asdict(entry), "id": "", "kind": entry.kind.value, "time": earliest}
 
@@ -122,7 +122,7 @@ def _report(incident: Mapping[str, Any], cluster: str) -> str:
     actions = [f"  - {one['time']} {one['text']}" for one in incident["actions"]]
     return "\n".join(
         [
-            f"## Incident {incident['id']}: {cluster} {label_of(incident['severity'])}",
+            f"## Incident {incident['id']}: {cluster} {verdict_label(incident['severity'])}",
             "",
             f"- Cause: {incident['cause']}",
             f"- Start: {start}",

@@ -21,14 +21,14 @@ from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
-from etcdmesos.backups.keys import Entry, names_of
-from etcdmesos.backups.leases import describe, leased_changes
+from etcdmesos.backups.keys import Entry, key_names_json
+from etcdmesos.backups.leases import describe_leased_changes, leased_changes
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.requests.restore import dry_run_of_restore
-from etcdmesos.cluster.restore.permission import failure_of, source_of
-from etcdmesos.cluster.restore.rollback import backup_check
-from etcdmesos.cluster.restore.users import present_users
+from etcdmesos.cluster.restore.permission import describe_damage, parse_backup_source
+from etcdmesos.cluster.restore.rollback import rollback_check_command
+from etcdmesos.cluster.restore.users import current_users
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
@@ -54,16 +54,18 @@ class LeasedKeys:
     def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:
         """The response for a restore with these parameters.  Raises Refused."""
         try:
-            source = evolve(source_of(model, restore["source"]), at=moment_in(restore["at"]))
+            source = evolve(
+                parse_backup_source(model, restore["source"]), at=moment_in(restore["at"])
+            )
         except BadUsage as error:
             raise Refused(409, str(error)) from None
-        check = evolve(backup_check(model, source), trial=Trial.NONE)
+        check = evolve(rollback_check_command(model, source), trial=Trial.NONE)
         keys = self._cluster(model, now)
         if not self._busy.acquire(timeout=QUEUE_SECONDS):
             raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
         try:
             result = self._compare(
-                check, keys, present_users(model), without_leased=restore["without_leased"]
+                check, keys, current_users(model), without_leased=restore["without_leased"]
             )
         except Refused:
             raise
@@ -92,7 +94,7 @@ class LeasedKeys:
         with closing(self.open_snapshots()) as snapshots:
             found = snapshots.check(check)
             if isinstance(found, BackupDamaged):
-                raise Refused(409, failure_of(found, living=True))
+                raise Refused(409, describe_damage(found, living=True))
             with (
                 snapshots.copy(found.point, check.seconds, check.room) as path,
                 Database(path) as database,
@@ -108,8 +110,8 @@ class LeasedKeys:
         return {
             "backup": found.point.name,
             "revision": database.facts.revision,
-            **{effect: names_of(names) for effect, names in changes.items()},
-            "lines": [*describe(changes), *filter(None, warnings)],
+            **{effect: key_names_json(names) for effect, names in changes.items()},
+            "lines": [*describe_leased_changes(changes), *filter(None, warnings)],
         }
 
 

@@ -12,7 +12,7 @@ from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
 from etcdmesos.cluster.leftovers.export import readable_path
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.mesos.master_state import sandbox_of
+from etcdmesos.mesos.master_state import virtual_sandbox_path
 
 
 def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Response:
@@ -24,7 +24,7 @@ def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Respon
     if snapshot is None:
         host = leftover.member.hostname
         raise Refused(409, f"{member} on {host} has not reported a snapshot yet: try again")
-    sandbox = sandbox_of(model.record.framework_id, leftover.task.executor_id)
+    sandbox = virtual_sandbox_path(model.record.framework_id, leftover.task.executor_id)
     blocks = sandboxes.download(
         leftover.task.agent_id, f"{sandbox}/{readable_path(model, leftover)}"
     )

@@ -13,8 +13,8 @@ from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, operator_n
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import Missing, Sandboxes
 from etcdmesos.cluster.queries.members import external_members
-from etcdmesos.cluster.status.member_logs import written_by
-from etcdmesos.mesos.master_state import sandbox_of
+from etcdmesos.cluster.status.member_logs import find_log_task
+from etcdmesos.mesos.master_state import virtual_sandbox_path
 
 FILES = {"executor": "stderr", "etcd": "etcd.log"}
 """In a sandbox, by whose they are."""
@@ -86,15 +86,15 @@ class MemberLogs:
         offset: int | None = None,
     ) -> dict[str, Any]:
         model, _now = snapshot()
-        task = written_by(model, member, before=before)
+        task = find_log_task(model, member, before=before)
         if task is None:
             if member in [one.name for one in external_members(model.record)]:
                 raise Refused(404, f"{member} is an external member: read its logs on its machine")
             if before:
                 raise Refused(404, f"this scheduler knows of no earlier task of {member[:80]!r}")
-            unknown = model.record.unknown(member[:80])
+            unknown = model.record.unknown_member_blocker(member[:80])
             raise Refused(404, unknown or f"{member} has not been launched yet")
-        path = f"{sandbox_of(model.record.framework_id, task.executor_id)}/{FILES[of]}"
+        path = f"{virtual_sandbox_path(model.record.framework_id, task.executor_id)}/{FILES[of]}"
         if not self._places.acquire(blocking=False):
             raise Refused(
                 503, f"{AT_ONCE} logs are already being read: try again", {"Retry-After": "1"}

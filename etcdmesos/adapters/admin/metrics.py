@@ -12,10 +12,10 @@ from prometheus_client.registry import Collector
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.metric_definitions import METRICS, PREFIX
-from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.health.availability import availability
-from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.health.space import database_usages
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
@@ -112,7 +112,7 @@ def _health(model: Model, now: float) -> Iterator[Sample]:
     yield "complete", health.healthy
     yield "serving_voters", len(health.agreeing)
     yield "voters", health.voters
-    counts = Counter(finding.kind for finding in report.found(model, now))
+    counts = Counter(finding.kind for finding in report.current_findings(model, now))
     for kind in FindingKind:
         yield "findings", counts[kind], kind.value
 
@@ -121,8 +121,8 @@ def _members(model: Model, now: float) -> Iterator[Sample]:
     for row in report.members(model, now):
         yield "member_serving", row["serving"], row["name"], row["hostname"]
         yield "member_db_bytes", row["dbSize"], row["name"], row["hostname"]
-    latencies = disks.latencies(model, now)
-    space_by_member = {space.member: space for space in spaces(model, now)}
+    latencies = disks.fsync_latencies(model, now)
+    space_by_member = {space.member: space for space in database_usages(model, now)}
     for member in model.record.members:
         labels = member.name, member.hostname
         yield "member_fsync_seconds", latencies.get(member.name), *labels
@@ -144,18 +144,21 @@ def _backups(model: Model, now: float) -> Iterator[Sample]:
 
 
 def _change_log(model: Model, now: float) -> Iterator[Sample]:
-    if not model.settings.change_log:
+    if not model.settings.change_log_interval:
         return
     yield "change_log_unstored_seconds", unstored_seconds(model, now)
-    for window in restorable(model)[-1:]:
+    for window in restorable_windows(model)[-1:]:
         yield "change_log_since_timestamp_seconds", window.since
         yield "change_log_until_timestamp_seconds", window.until
         yield "change_log_revision", window.last
 
 
 def _checks(model: Model) -> Iterator[Sample]:
-    if model.comparison.last.conclusive:
-        yield "last_comparison_timestamp_seconds", model.unix_time(model.comparison.last_asked_at)
+    if model.comparison.last_result.conclusive:
+        yield (
+            "last_comparison_timestamp_seconds",
+            model.unix_time(model.comparison.last_result_started_at),
+        )
     if (drill := last_drill(model)) is not None:
         yield "last_drill_timestamp_seconds", drill.at
         yield "last_drill_passed", drill.passed
@@ -168,7 +171,7 @@ def _recoveries(model: Model) -> Iterator[Sample]:
         yield "last_reseed_generation", reseed.generation
         yield "last_reseed_revision", reseed.revision
         yield "last_reseed_highest_revision", reseed.highest_revision
-        yield "last_reseed_recovered_revisions", reseed.recovered
+        yield "last_reseed_recovered_revisions", reseed.recovered_revisions
         yield "last_reseed_proven", reseed.proven
     for restore in model.record.restores[-1:]:
         yield "last_restore_timestamp_seconds", restore.at

@@ -20,13 +20,13 @@ from starlette.routing import Route
 from etcdmesos.adapters.admin.operations import ANSWER_SECONDS, OPERATIONS, Operator
 from etcdmesos.adapters.backups.repository import named
 from etcdmesos.adapters.http.server import Text
-from etcdmesos.backups.source import LATEST, shown
-from etcdmesos.cluster.restore.permission import source_of
+from etcdmesos.backups.source import LATEST, redact_source
+from etcdmesos.cluster.restore.permission import parse_backup_source
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import OperatorAsked, RestoreAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import report
-from etcdmesos.cluster.status.why import standing_by
+from etcdmesos.cluster.status.why import describe_standby
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 log = logging.getLogger("etcdmesos.admin")
@@ -90,7 +90,7 @@ async def answered(
         said = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
         raise Refused(504, said) from None
     if "source" in told:
-        told = {**told, "source": shown(str(told["source"]))}  # it may have a password
+        told = {**told, "source": redact_source(str(told["source"]))}  # it may have a password
     log.warning(
         "operator request",
         extra={
@@ -109,7 +109,7 @@ def _missing(told: Mapping[str, Any], model: Model) -> str:
     """That the file to be restored is not here; "" otherwise.  The core sees no files, and would
     accept the request."""
     try:
-        path = source_of(model, str(told.get("source"))).path
+        path = parse_backup_source(model, str(told.get("source"))).path
     except BadUsage:
         return ""  # the core says what is wrong
     file = named(path)
@@ -136,7 +136,7 @@ def _refuse_if_standing_by(snapshot: Snapshot) -> None:
     """By whom something could be changed, a standby tells at least."""
     model, _now = snapshot()
     if report.role(model) != "leader":
-        raise Refused(409, standing_by(model))
+        raise Refused(409, describe_standby(model))
 
 
 def operator_name(

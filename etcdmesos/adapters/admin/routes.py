@@ -36,11 +36,11 @@ from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_ru
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status import report
-from etcdmesos.cluster.status.backups import listed
+from etcdmesos.cluster.status.backups import backup_list
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
-from etcdmesos.locator.holder import admin_of
+from etcdmesos.locator.holder import leader_admin_address
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.
@@ -170,7 +170,7 @@ class Leader:
         """The answer to GET /dashboard/leader/PATH."""
         path = asked.path_params["path"]
         model, _now = self._snapshot()
-        leader = admin_of(model.leadership.holder)
+        leader = leader_admin_address(model.leadership.holder)
         if path not in LEADERS_PATHS or model.leadership.held or not leader:
             return Text("no other scheduler is known to be active\n", status_code=404)
         if not self._lock.acquire(timeout=LEADER_SECONDS):
@@ -237,7 +237,7 @@ def admin_app(
 
     def backups(_: Request) -> Response:
         model, _now = snapshot()
-        return Json(listed(model))
+        return Json(backup_list(model))
 
     def healthz(_: Request) -> Response:
         well, line = report.health(*snapshot())

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 
 from etcdmesos.adapters.admin.event_log import SAID_AGAIN, EventLog
-from etcdmesos.cluster.reason import Code, Reason, sentence
+from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.requests.history import request_entries, result_entry
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
@@ -42,7 +42,7 @@ def step_log(events: EventLog) -> Callable[[Event, Model, Step[Model, Record]], 
         look_again = now + 20 * took if took > DEAR else 0.0
         # The line about a change of phase includes the reasons.
         if waits.worth_a_line(found, now) and after.phase == before.phase:
-            _say(logging.INFO, "waiting", sentence(found), str(found[0].code))
+            _say(logging.INFO, "waiting", join_reasons(found), str(found[0].code))
 
     def say(event: Event, before: Model, step: Step[Model, Record]) -> None:
         now = time.monotonic()

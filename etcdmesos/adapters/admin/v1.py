@@ -173,7 +173,7 @@ def _order(request: Request, events: EventLog, snapshot: Snapshot) -> Response:
     if found := events.order_state(order_id):
         return Json({"state": found[0], "result": found[1]})
     model, _ = snapshot()
-    if model.in_charge and order_id.startswith(f"{model.record.epoch}."):
+    if model.may_change_record and order_id.startswith(f"{model.record.epoch}."):
         # A scheduler drops one of its own requests only after it has ended.
         return Json({"state": "failed", "result": "the result is no longer in the history"})
     raise Refused(404, "this scheduler's history has no such command")

@@ -14,8 +14,8 @@ from etcdmesos.adapters.backups.catalogue import CatalogueCache, taken_at
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.backups.manifest import (
-    MANIFEST,
-    SNAPSHOT,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
 )
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
@@ -93,10 +93,12 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             return CatalogueRead(catalogue=repository.catalogue())
         case PrepareUpload():
             name = repository.new_name(command.origin, command.generation, command.epoch)
-            way = target.prepare_upload(name + SNAPSHOT, size=command.size, seconds=command.seconds)
+            way = target.prepare_upload(
+                name + SNAPSHOT_SUFFIX, size=command.size, seconds=command.seconds
+            )
             return UploadPrepared(name=name, taken_at=taken_at(name), way=way)
         case VerifyBackup(manifest=manifest):
-            target.finish(manifest.name + SNAPSHOT, command.way, command.tags)
+            target.finish(manifest.name + SNAPSHOT_SUFFIX, command.way, command.tags)
             repository.count(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
@@ -114,8 +116,8 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.
-            if name + MANIFEST not in target.files():
-                target.abandon(name + SNAPSHOT, command.way)
+            if name + MANIFEST_SUFFIX not in target.files():
+                target.abandon(name + SNAPSHOT_SUFFIX, command.way)
             return CommandDone(command=command)
         case _:
             assert isinstance(command, DeleteBackup)

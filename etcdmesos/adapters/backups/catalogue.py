@@ -26,18 +26,18 @@ from etcdmesos.adapters.backups.target import (
 )
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import index, uninstalled
-from etcdmesos.backups.drill import DRILL, Drill
+from etcdmesos.backups.drill import DRILL_SUFFIX, Drill
 from etcdmesos.backups.manifest import (
-    MANIFEST,
-    SNAPSHOT,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
     BadManifest,
     Catalogue,
     Manifest,
+    backup_name_of_file,
+    backup_name_order,
     decode,
     newest_first,
     origin_in,
-    sequence_of,
-    stem,
 )
 
 log = logging.getLogger(__name__)
@@ -90,12 +90,19 @@ class CatalogueReader:
         """Raises TargetFailed.  A single unreadable manifest makes its backup broken.  If the
         target withholds all of them, the credentials are at fault."""
         self.listed = listed = frozenset(self._target.files())
-        manifests, snapshots = _backups_with(MANIFEST, listed), _backups_with(SNAPSHOT, listed)
+        manifests, snapshots = (
+            _backups_with(MANIFEST_SUFFIX, listed),
+            _backups_with(SNAPSHOT_SUFFIX, listed),
+        )
         files, unreadable = self._load(manifests, only)
         unreadable |= self._unreadable_snapshots(only)
-        snapshots -= _backups_with(SNAPSHOT, unreadable) & manifests
+        snapshots -= _backups_with(SNAPSHOT_SUFFIX, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
-        manifests -= {stem(f, MANIFEST) for f, e in unreadable.items() if isinstance(e, NotThere)}
+        manifests -= {
+            backup_name_of_file(f, MANIFEST_SUFFIX)
+            for f, e in unreadable.items()
+            if isinstance(e, NotThere)
+        }
         decoded = [file.decoded for file in files.values()]
         readable = [found for found in decoded if isinstance(found, Manifest)]
         withheld = [error for error in unreadable.values() if isinstance(error, Withheld)]
@@ -108,14 +115,16 @@ class CatalogueReader:
             drills={d.backup: d for d in decoded if isinstance(d, Drill) and d.backup in counted},
             unfinished=tuple((name, taken_at(name)) for name in sorted(snapshots - manifests)),
             broken=tuple(sorted(manifests - counted.keys())),
-            uninstalled=uninstalled.marked(listed),
+            uninstalled=uninstalled.marked_origins(listed),
             read_at=now,
         )
 
     def save_index(self) -> None:
         """Write the index if it lacks more than a few files, or has one that is unreadable now."""
         cache = self._cache
-        newest = set(self._files_of(_newest(_in_order(_backups_with(MANIFEST, self.listed)))))
+        newest = set(
+            self._files_of(_newest(_in_order(_backups_with(MANIFEST_SUFFIX, self.listed))))
+        )
         files = {
             name: content
             for name, (content, decoded) in cache.files.items()
@@ -140,7 +149,7 @@ class CatalogueReader:
         if only is None:
             again.update(self._files_of(_newest(in_order)))
         else:
-            again.update(name + MANIFEST for name in only.manifests)
+            again.update(name + MANIFEST_SUFFIX for name in only.manifests)
         known |= self._from_index([file for file in wanted if not (file in known or file in again)])
         known |= self._from_target([file for file in wanted if file in again or file not in known])
         found = [(file, known[file]) for file in wanted]
@@ -157,10 +166,12 @@ class CatalogueReader:
     def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
         """Those that are listed, but cannot be opened."""
         known = self._cache.unreadable
-        again = self._retried(only) | {name + SNAPSHOT for name in (only.snapshots if only else ())}
+        again = self._retried(only) | {
+            name + SNAPSHOT_SUFFIX for name in (only.snapshots if only else ())
+        }
         found = {}
-        for name in sorted(_backups_with(SNAPSHOT, self.listed & {*known, *again})):
-            file = name + SNAPSHOT
+        for name in sorted(_backups_with(SNAPSHOT_SUFFIX, self.listed & {*known, *again})):
+            file = name + SNAPSHOT_SUFFIX
             if error := self._open(file) if file in again else known[file]:
                 found[file] = error
         return found
@@ -176,7 +187,7 @@ class CatalogueReader:
         ignored = [
             error
             for file, error in unreadable.items()
-            if file.endswith(MANIFEST) and not isinstance(error, NotThere)
+            if file.endswith(MANIFEST_SUFFIX) and not isinstance(error, NotThere)
         ]
         if ignored and unreadable.keys() != self._cache.unreadable.keys():
             # In one line, because a store may have archived all that are older than a month.
@@ -186,7 +197,7 @@ class CatalogueReader:
         self._cache.files, self._cache.unreadable = files, unreadable
 
     def _files_of(self, backups: Sequence[str]) -> Iterator[str]:
-        files = (name + suffix for name in backups for suffix in (MANIFEST, DRILL))
+        files = (name + suffix for name in backups for suffix in (MANIFEST_SUFFIX, DRILL_SUFFIX))
         return (file for file in files if file in self.listed)
 
     def _from_index(self, files: Sequence[str]) -> dict[str, _File]:
@@ -194,7 +205,7 @@ class CatalogueReader:
             return {}
         copies, found = {}, {}
         with contextlib.suppress(TargetFailed):
-            copies = index.decode(self._content(index.INDEX, index.LARGEST_BYTES))
+            copies = index.decode(self._content(index.INDEX, index.MAX_INDEX_BYTES))
         self._cache.indexed = frozenset(copies)
         for file in copies.keys() & files:
             with contextlib.suppress(BadManifest):
@@ -212,11 +223,11 @@ class CatalogueReader:
 
     def _decode(self, file: str, content: bytes) -> _File:
         """Raises BadManifest."""
-        if name := stem(file, MANIFEST):
+        if name := backup_name_of_file(file, MANIFEST_SUFFIX):
             if len(content) > _MANIFEST_BYTES:
                 raise BadManifest(f"the manifest of {name} is too long")
             return _File(content, decode(content, self._cluster, name))
-        if (drill := drills.decode(content, stem(file, DRILL))) is None:
+        if (drill := drills.decode(content, backup_name_of_file(file, DRILL_SUFFIX))) is None:
             raise BadManifest(f"{file} cannot be read")
         return _File(content, drill)
 
@@ -232,12 +243,12 @@ class CatalogueReader:
 
 
 def _backups_with(suffix: str, files: Collection[str]) -> set[str]:
-    return {stem(file, suffix) for file in files if file.endswith(suffix)} - {""}
+    return {backup_name_of_file(file, suffix) for file in files if file.endswith(suffix)} - {""}
 
 
 def _in_order(backups: Collection[str]) -> list[str]:
     """Newest first, as far as the names tell."""
-    return sorted(backups, key=lambda name: (sequence_of(name), name), reverse=True)
+    return sorted(backups, key=lambda name: (backup_name_order(name), name), reverse=True)
 
 
 def _newest(in_order: Sequence[str]) -> list[str]:

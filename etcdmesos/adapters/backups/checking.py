@@ -14,13 +14,13 @@ from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, Withheld
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
-from etcdmesos.backups.history import merged
-from etcdmesos.backups.log import path_of
-from etcdmesos.backups.manifest import LOG, Catalogue, NoKey
+from etcdmesos.backups.history import merge_extents
+from etcdmesos.backups.log import segment_path
+from etcdmesos.backups.manifest import LOG_SUFFIX, Catalogue, NoKey
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.restorable import Fault, in_turn, key_fault, log_fault
-from etcdmesos.backups.source import NoSuchBackup, Unsound
+from etcdmesos.backups.restorable import Fault, key_fault, log_fault, round_robin
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup
 from etcdmesos.cluster.state.commands import CheckRestorable, ListLogs
 from etcdmesos.cluster.state.events import LogsListed, RestorableChecked
 from etcdmesos.errors import BadUsage
@@ -41,10 +41,12 @@ class _Names:
 
     def usable(self, folder: str) -> Sequence[Extent]:
         listed, unusable = self.listed(folder), self._unusable
-        return [e for e in listed if path_of(folder, e) not in unusable] if unusable else listed
+        return (
+            [e for e in listed if segment_path(folder, e) not in unusable] if unusable else listed
+        )
 
     def runs(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
-        return {folder: merged(self.usable(folder)) for folder in folders}
+        return {folder: merge_extents(self.usable(folder)) for folder in folders}
 
     def folders(self) -> Collection[str]:
         return ()
@@ -92,7 +94,7 @@ class Checker:
         catalogue = self._reader.read(self._wall_clock(), recheck)
         folders = backups if command.with_log else ()
         for folder in folders if self._lists_deleted else ():
-            for extent in in_turn(names.listed(folder), self._round, OPENED):
+            for extent in round_robin(names.listed(folder), self._round, OPENED):
                 self._open(folder, extent)
         fault = self._fault(command, catalogue, names)
         self._round += 1
@@ -102,7 +104,7 @@ class Checker:
         catalogue = evolve(catalogue, drills={})  # a failed drill has its own finding and backup
         try:
             plan = plan_restore(RepositoryView(catalogue, names), Request(origin=command.origin))
-        except (NoSuchBackup, Unsound) as refusal:
+        except (NoSuchBackup, DamagedBackup) as refusal:
             return Fault(str(refusal))
         base, own_keys = plan.base, self._own_keys()
         stored = command.stored if base.name == command.newest else None
@@ -131,8 +133,8 @@ class Checker:
         `stored` may still be uploading."""
         folder, fault = plan.base.name, None
         listed = [e for e in names.listed(folder) if stored is None or e.until <= stored.until]
-        for extent in dict.fromkeys([*listed[-1:], *in_turn(listed, self._round, 1)]):
-            path = path_of(folder, extent)
+        for extent in dict.fromkeys([*listed[-1:], *round_robin(listed, self._round, 1)]):
+            path = segment_path(folder, extent)
             self._unusable.discard(path)
             try:
                 self._log.read(folder, plan.base.cluster_id, extent)
@@ -147,12 +149,12 @@ class Checker:
 
     def _open(self, folder: str, extent: Extent) -> bytes:
         """The segment's first bytes.  Notes if it is missing."""
-        below = self._target.below(folder + LOG)
+        below = self._target.below(folder + LOG_SUFFIX)
         try:
             with below.read(extent.file, seconds=SHORT.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
         except (NotThere, Withheld):
-            self._unusable.add(path_of(folder, extent))
+            self._unusable.add(segment_path(folder, extent))
             return b""
 
 

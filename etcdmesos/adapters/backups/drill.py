@@ -234,7 +234,7 @@ class DrillPort(Port):
         self._wall_clock = wall_clock
         self._cancelled = threading.Event()
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._cancelled.set()
 
     def _carry_out(self, command: Command) -> Event:

@@ -68,7 +68,7 @@ class ForwardingBackupPort(BackupPort):
             case _:
                 return super()._carry_out(command)
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         for upload in tuple(self._uploads.values()):
             upload.stop()
 

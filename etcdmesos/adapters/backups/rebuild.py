@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd_files.rewrite import (
 )
 from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
 from etcdmesos.backups.moment import Moment
-from etcdmesos.backups.plan import Plan, not_covered
+from etcdmesos.backups.plan import Plan, not_covered_error
 from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.errors import EtcdMesosError
@@ -66,7 +66,7 @@ def rebuild(
             doubts = Doubts(
                 other_users=other_users and donor is None,
                 unknown_users=plan.users is not None and not plan.users.known,
-                clock_stepped=plan.stepped,
+                clock_stepped=plan.time_uncertain,
             )
             revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
             if revision == facts.revision and donor is None and not (alarms and plan.exact):
@@ -86,7 +86,7 @@ def rebuild(
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
         except (Compacted, MissingRevision):
-            raise not_covered(Moment(revision=plan.revision), [plan.log]) from None
+            raise not_covered_error(Moment(revision=plan.revision), [plan.log]) from None
         result.replace(path)
     doubts = evolve(doubts, guessed_ttls=made.guessed_ttls, corrupt_alarm=_corrupt(alarms))
     return Rebuilt(

@@ -21,10 +21,10 @@ from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
 from etcdmesos.backups import uninstalled
-from etcdmesos.backups.drill import DRILL, Drill
+from etcdmesos.backups.drill import DRILL_SUFFIX, Drill
 from etcdmesos.backups.manifest import (
-    MANIFEST,
-    SNAPSHOT,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
     Catalogue,
     Manifest,
     encode,
@@ -76,8 +76,8 @@ class BackupRepository:
         seconds = self._wall_clock()
         while True:
             stamp = time.strftime(STAMP, time.gmtime(seconds))
-            name = names.name_of(stamp, origin, generation, epoch)
-            if self._reader.listed.isdisjoint((name + MANIFEST, name + SNAPSHOT)):
+            name = names.make_backup_name(stamp, origin, generation, epoch)
+            if self._reader.listed.isdisjoint((name + MANIFEST_SUFFIX, name + SNAPSHOT_SUFFIX)):
                 return name
             seconds += 1.0
 
@@ -95,13 +95,13 @@ class BackupRepository:
 
     def save_drill(self, drill: Drill) -> None:
         """Store the result beside its backup.  Raises TargetFailed."""
-        self._target.write(drill.backup + DRILL, drills.encode(drill))
-        self._reader.listed |= {drill.backup + DRILL}
+        self._target.write(drill.backup + DRILL_SUFFIX, drills.encode(drill))
+        self._reader.listed |= {drill.backup + DRILL_SUFFIX}
 
     def mark_uninstalled(self, origin: str) -> None:
         """End the timelines of that framework, if it has any.  Raises TargetFailed."""
         files = self._target.files()
-        if (marker := uninstalled.marker(files, origin)) and marker not in files:
+        if (marker := uninstalled.marker_file_name(files, origin)) and marker not in files:
             self._target.write(marker, uninstalled.CONTENT)
 
     @contextlib.contextmanager
@@ -109,7 +109,7 @@ class BackupRepository:
         self, name: str, encryption: names.Encryption | None, seconds: float
     ) -> Iterator[Iterator[bytes]]:
         """The snapshot's blocks, in plaintext.  Raises TargetFailed and NoKey."""
-        with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
+        with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             try:
                 plain = blocks
                 if encryption is not None:
@@ -140,7 +140,7 @@ class BackupRepository:
             self.check(manifest, seconds=seconds)
         else:
             _compare(manifest.name, self._stored(manifest.name, seconds), manifest.encryption)
-        self._target.write(manifest.name + names.MANIFEST, encode(manifest))
+        self._target.write(manifest.name + names.MANIFEST_SUFFIX, encode(manifest))
 
     def check(self, manifest: Manifest, *, seconds: float) -> None:
         """Raises Damaged unless the snapshot is what `manifest` says; TargetFailed and NoKey."""
@@ -150,7 +150,7 @@ class BackupRepository:
     def _stored(self, name: str, seconds: float) -> Content:
         """The file as it is at the target."""
         size, whole = 0, hashlib.sha256()
-        with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
+        with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             for block in blocks:
                 size += len(block)
                 whole.update(block)
@@ -181,10 +181,13 @@ class BackupRepository:
     def delete(self, name: str) -> None:
         """Remove a backup and its change log.  It stops counting first, and its snapshot goes last,
         so a deletion that was cut short is finished later.  Raises TargetFailed."""
-        for suffix in (names.MANIFEST, *([DRILL] if name + DRILL in self._reader.listed else [])):
+        for suffix in (
+            names.MANIFEST_SUFFIX,
+            *([DRILL_SUFFIX] if name + DRILL_SUFFIX in self._reader.listed else []),
+        ):
             self._target.delete(name + suffix)
         self.log.delete(name)
-        self._target.delete(name + names.SNAPSHOT)
+        self._target.delete(name + names.SNAPSHOT_SUFFIX)
 
 
 def _compare(name: str, found: Content, expected: Manifest | names.Encryption) -> None:

@@ -30,7 +30,7 @@ from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.processes.reseed_programs import LOG_FILE, Programs, Running
 from etcdmesos.backups.drill import NotRestorable, NotTried
-from etcdmesos.protocol.orders import COPIED
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 NAME = "drill"
 LIMIT = 600.0
@@ -116,7 +116,7 @@ def scratch_etcd(
 ) -> Iterator[Scratch]:
     """Restore `snapshot`, which lies in a private folder, and run etcd on it.  `tool` is etcdutl,
     before 3.5 etcdctl.  Raises NotRestorable, NotTried and Cancelled."""
-    folder, limit = snapshot.parent, LIMIT + snapshot.stat().st_size / COPIED
+    folder, limit = snapshot.parent, LIMIT + snapshot.stat().st_size / COPY_BYTES_PER_SECOND
     peer, key = f"unix://{_PEER}", secrets.token_hex(32)
     (folder / "key").write_text(key)
     member = (

@@ -32,7 +32,7 @@ from etcdmesos.adapters.sandbox.files import NotInSandbox, whole_file
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
-from etcdmesos.protocol.orders import COPIED, Kept, Means, UploadTarget
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, Kept, Means, UploadTarget
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -196,7 +196,7 @@ class _Put:
         """Send one part; its tag."""
         headers = {**self.headers, "Content-Type": "application/octet-stream", **(more or {})}
         # Some servers copy all of a file before they answer.
-        idle = self.limits.idle + length // COPIED
+        idle = self.limits.idle + length // COPY_BYTES_PER_SECOND
         limits = Limits(idle=idle, total=self.deadline - time.monotonic())
         url, tls_identity = unpinned(url)
         with request(
@@ -340,7 +340,7 @@ class BackupUpload(Port):
         self._name, self._stop = command.name, threading.Event()
         super().submit(command)
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._stop.set()
 
     def _carry_out(self, command: Command) -> Event:

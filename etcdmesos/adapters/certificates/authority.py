@@ -30,13 +30,13 @@ from etcdmesos.adapters.certificates.identity import (
     key_in,
 )
 from etcdmesos.certificates.contents import (
-    CLOCKS_APART,
+    CLOCK_SKEW_SECONDS,
     NO_EXPIRY,
-    RENEWED_AFTER,
-    Contents,
+    RENEW_AFTER_SHARE,
+    CertificateContents,
+    client_contents,
     fingerprint,
-    of_application,
-    of_member,
+    member_contents,
 )
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned
@@ -172,12 +172,12 @@ class Authority:
         """When the first certificate of its chain expires, including the root (Unix time)."""
         return min(link.not_valid_after_utc for link in self._chain).timestamp()
 
-    def issue(self, contents: Contents) -> Issued:
+    def issue(self, contents: CertificateContents) -> Issued:
         """A new key, and a certificate for it."""
         key = new_key()
         return Issued(certificate=self.sign(public_pem(key), contents), key=private_pem(key))
 
-    def try_out(self, contents: Contents) -> None:
+    def try_out(self, contents: CertificateContents) -> None:
         """Whether a member with such a certificate would be accepted by the others, who are its
         servers and its clients.  Raises NotAccepted, which says why not, and Unavailable."""
         issued = self.issue(contents)
@@ -197,7 +197,7 @@ class Authority:
         except ssl.SSLError as error:
             raise NotAccepted(str(error.reason or error).lower().replace("_", " ")) from None
 
-    def fitting(self, contents: Contents) -> Contents:
+    def fitting(self, contents: CertificateContents) -> CertificateContents:
         """`contents` without the places for which this authority may not sign: with one of them the
         whole certificate would be refused.  Raises Unavailable."""
 
@@ -216,7 +216,7 @@ class Authority:
             names=tuple(one for one in contents.names if accepted((), (one,))),
         )
 
-    def sign(self, public_key: bytes, contents: Contents) -> bytes:
+    def sign(self, public_key: bytes, contents: CertificateContents) -> bytes:
         """A certificate (PEM) for the owner of `public_key` (PEM), followed by those between this
         authority and the top, if there are any.  Raises BadPublicKey."""
         key = _public_key(public_key)
@@ -357,7 +357,7 @@ class CertificatePort(Port):
         assert isinstance(command, SignCertificate)
         # Who asks has looked at the clock when this process started; it may have been set since.
         wanted = command.contents
-        late = datetime.now(UTC).timestamp() - CLOCKS_APART - wanted.since
+        late = datetime.now(UTC).timestamp() - CLOCK_SKEW_SECONDS - wanted.since
         contents = evolve(
             wanted,
             since=wanted.since + late,
@@ -373,7 +373,7 @@ class CertificatePort(Port):
         )
 
 
-def _for_a_member(authority: Authority, contents: Contents) -> Contents:
+def _for_a_member(authority: Authority, contents: CertificateContents) -> CertificateContents:
     """`contents` as `authority` may sign them.  Raises NotAccepted."""
     # Members can do without their host names, but not without their address.  If this clock is
     # wrong, who asks knows better.
@@ -388,8 +388,12 @@ def trial_member(authority: Authority, framework: str) -> TrialMember:
 
     def at(address: str) -> Identity:
         now = datetime.now(UTC).timestamp()
-        contents = of_member(
-            framework=framework, member="trial", places=(address,), now=now, lifetime=CLOCKS_APART
+        contents = member_contents(
+            framework=framework,
+            member="trial",
+            hosts=(address,),
+            now=now,
+            lifetime=CLOCK_SKEW_SECONDS,
         )
         issued = authority.issue(_for_a_member(authority, contents))
         return Identity(
@@ -414,7 +418,7 @@ def signed_by_itself(
         nonlocal made_at, renew_at, identity
         with lock:
             if not made_at <= (now := clock()) < renew_at:  # it may have been put back
-                contents = evolve(of_application(name, now, lifetime), names=(server_name,))
+                contents = evolve(client_contents(name, now, lifetime), names=(server_name,))
                 issued = authority.issue(contents)
                 identity = Identity(
                     authorities=authority.certificates,
@@ -422,7 +426,7 @@ def signed_by_itself(
                     key=issued.key,
                     server_name=server_name,
                 )
-                made_at, renew_at = now, now + lifetime * RENEWED_AFTER
+                made_at, renew_at = now, now + lifetime * RENEW_AFTER_SHARE
             return identity
 
     return tls_identity

@@ -7,7 +7,7 @@ import ssl
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import Identity, check, validity
-from etcdmesos.certificates.contents import NO_EXPIRY, fingerprint, split
+from etcdmesos.certificates.contents import NO_EXPIRY, fingerprint, split_certificates
 from etcdmesos.certificates.expiry import Expiry
 
 
@@ -17,7 +17,7 @@ def verified(identity: Identity) -> tuple[Identity, Expiry]:
     etcd accepts any valid chain, but OpenSSL stops at a trusted intermediate even if that has
     expired.  So each CA certificate is tried alone.  Raises ssl.SSLError if none verifies it.
     """
-    loaded = split(identity.authorities)
+    loaded = split_certificates(identity.authorities)
     # A renewed certificate supersedes the one with the same subject.
     by_subject: dict[str, float] = {}
     for authority in sorted(loaded, key=_until):
@@ -27,7 +27,7 @@ def verified(identity: Identity) -> tuple[Identity, Expiry]:
         check(identity, identity.authorities)  # raises the exact reason
         raise ValueError("no CA certificate verifies it")
     dates = list(by_subject.values())
-    own, *intermediates = map(_until, split(identity.certificate))
+    own, *intermediates = map(_until, split_certificates(identity.certificate))
     expiry = Expiry(
         own_until=own,
         chain_until=min(dates + intermediates),

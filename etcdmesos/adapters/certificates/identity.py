@@ -205,7 +205,7 @@ _reminded: dict[str, float] = {}
 
 def _remind(certificate: str, since: float, until: float) -> None:
     now = datetime.now(UTC).timestamp()
-    if now - since > (until - since) * (1 - contents.LAST):
+    if now - since > (until - since) * (1 - contents.EXPIRY_WARNING_SHARE):
         said = f"{certificate} {'expires' if now < until else 'has expired'}: {iso(until)}"
         if now > _reminded.get(said, 0.0) + contents.DAY:
             _reminded[said] = now
@@ -241,12 +241,12 @@ def _unusable(error: Exception, authorities: str, certificate: str, key: str) ->
 
 def certificates_in(path: str, origin: str = "") -> bytes:
     """The certificates of a file (PEM).  Raises BadUsage, naming `origin` or else the path."""
-    return contents.certificates(_read(path, origin or path), origin or path)
+    return contents.extract_certificates(_read(path, origin or path), origin or path)
 
 
 def key_in(path: str, origin: str = "") -> bytes:
     """The private key of a file (PEM).  Raises BadUsage as `certificates_in` does."""
-    return contents.private_key(_read(path, origin or path), origin or path)
+    return contents.extract_private_key(_read(path, origin or path), origin or path)
 
 
 def _read(path: str, origin: str) -> bytes:

@@ -22,7 +22,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider, in_memory
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome, host_and_port
 from etcdmesos.adapters.etcd.interceptors import WITH_LEADER, Login, Members, WatchRefused
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import ListedMember, MemberList, bracketed
 
 if "etcd3" not in sys.modules:
@@ -259,7 +259,7 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
             except grpc.RpcError as error:
                 # etcd looks who reads only after a quorum has agreed on what is read.
-                if not lacks_access(error.details() or ""):
+                if not is_access_denied(error.details() or ""):
                     raise
             answer = client.clusterstub.MemberList(
                 rpc.MemberListRequest(linearizable=True), timeout

@@ -22,14 +22,14 @@ from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.limits import Limits
 from etcdmesos.adapters.etcd.without_login import members_at, options_told_to_all, v2_told_to_all
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.etcd.errors import NO_USER
+from etcdmesos.etcd.errors import NO_USER_ERROR
 from etcdmesos.etcd.members import (
     FoundCluster,
     FoundMember,
     ListedMember,
     MemberHealth,
     MemberList,
-    place_of,
+    parse_etcd_url,
 )
 
 if TYPE_CHECKING:
@@ -112,10 +112,10 @@ class Finder:
 
         def needs_token(token: str) -> None:
             if not token:
-                raise GatewayError(Outcome.REFUSED, NO_USER)
+                raise GatewayError(Outcome.REFUSED, NO_USER_ERROR)
 
         if self.user is None:
-            return NO_USER
+            return NO_USER_ERROR
         try:
             self.user.speaking(needs_token, anonymous.authenticate, self.timeout)
         except GatewayError as error:
@@ -166,7 +166,7 @@ class Finder:
         failure, refusal = "it has no peer URL", ""
         for url in member.peer_urls:
             try:
-                _, host, port = place_of(url)
+                _, host, port = parse_etcd_url(url)
                 with socket.create_connection((host, port), self.timeout) as connection:
                     address = connection.getsockname()[0]
             except (OSError, ValueError) as error:

@@ -32,7 +32,7 @@ from etcdmesos.adapters.etcd.without_login import (
     voter_told_to_all,
 )
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import HAS_A_COMMON_NAME, is_compacted, users_are_off
+from etcdmesos.etcd.errors import COMMON_NAME_ERROR, is_auth_disabled_error, is_compacted
 from etcdmesos.etcd.members import Alarm, ListedMember, MemberHealth, MemberList
 
 if TYPE_CHECKING:
@@ -254,7 +254,7 @@ class Gateway:
         try:
             answer = self._ask("/v3/auth/authenticate", request, Deadline.of(_LOGIN_SECONDS), "")
         except GatewayError as error:
-            if users_are_off(str(error)):
+            if is_auth_disabled_error(str(error)):
                 return "", ""
             raise
         return _read(lambda: (str(answer["token"]), _hexadecimal(answer["header"]["cluster_id"])))
@@ -295,7 +295,7 @@ def _answer(status: int, body: bytes) -> dict[str, Any]:
         answer = None
     if status == 400 and body.startswith(_FOR_A_USER):
         remedy = "etcd-mesos-ctl client-cert creates one without it"
-        raise TakesNoUser(Outcome.REFUSED, f"{HAS_A_COMMON_NAME}: {remedy}")
+        raise TakesNoUser(Outcome.REFUSED, f"{COMMON_NAME_ERROR}: {remedy}")
     if not isinstance(answer, dict):
         # A proxy's 502 says nothing about what happened behind it.
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD

@@ -16,8 +16,8 @@ from attrs import frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import BadAnswer, Limits, NotConnected, RequestFailed, request
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.etcd.errors import lacks_access
-from etcdmesos.untrusted_text import cut
+from etcdmesos.etcd.errors import is_access_denied
+from etcdmesos.untrusted_text import truncate_text
 
 ANSWER_BYTES_MAX = 8 * 1024 * 1024
 
@@ -39,7 +39,7 @@ class GatewayError(EtcdMesosError):
     """A call without a result.  The text is one line; the address is not in it."""
 
     def __init__(self, outcome: Outcome, reason: str, code: int | None = None) -> None:
-        super().__init__(cut(reason))
+        super().__init__(truncate_text(reason))
         self.outcome = outcome
         self.code = code
         """etcd's gRPC status code, where etcd answered with one."""
@@ -52,7 +52,7 @@ class GatewayError(EtcdMesosError):
     @property
     def lacks_access(self) -> bool:
         """Whether etcd refused because of who asked."""
-        return lacks_access(str(self))
+        return is_access_denied(str(self))
 
 
 @frozen

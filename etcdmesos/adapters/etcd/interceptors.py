@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import grpc
 
 from etcdmesos.adapters.etcd.user import PAUSE_SECONDS
-from etcdmesos.etcd.errors import lacks_access, users_are_off, wants_login
+from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error, login_may_help
 
 WITH_LEADER = (("hasleader", "true"),)
 """Has a member refuse what it is asked while it knows no leader, and end a stream when it has known
@@ -169,8 +169,8 @@ class Login(
             try:
                 self._token = self._authenticate()
             except grpc.RpcError as error:
-                if not users_are_off(error.details() or ""):
-                    if lacks_access(error.details() or ""):
+                if not is_auth_disabled_error(error.details() or ""):
+                    if is_access_denied(error.details() or ""):
                         self._refused, self._pause_until = error, time.monotonic() + PAUSE_SECONDS
                     raise
                 self._token = ""
@@ -193,7 +193,7 @@ class Login(
         call = continuation(self._with(token, details), request)
         if call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
             self._forget(token)
-        if call.code() is grpc.StatusCode.OK or not wants_login(call.details() or "", token):
+        if call.code() is grpc.StatusCode.OK or not login_may_help(call.details() or "", token):
             return call
         self._renew(token)
         return continuation(self._with(self._token, details), request)
@@ -220,7 +220,7 @@ class Login(
             answers = begin(self._with(token, details))
             first = next(answers, None)
         except grpc.RpcError as error:
-            if not wants_login(error.details() or "", token):
+            if not login_may_help(error.details() or "", token):
                 raise
             self._renew(token)
             answers = begin(self._with(self._token, details))
@@ -234,7 +234,7 @@ class Login(
         then, as if it had been cut."""
         token = self._token
         for answer in begin(self._with(token, details)):
-            if answer.created and answer.canceled and wants_login(answer.cancel_reason, token):
+            if answer.created and answer.canceled and login_may_help(answer.cancel_reason, token):
                 self._renew(token)
                 raise WatchRefused(answer.cancel_reason, again=True)
             yield answer

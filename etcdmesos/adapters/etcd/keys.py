@@ -19,7 +19,15 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
-from etcdmesos.backups.keys import Difference, Entry, Progress, Wanted, as_wanted, batches, due
+from etcdmesos.backups.keys import (
+    Difference,
+    Entry,
+    KeyRestoreOptions,
+    Progress,
+    batches,
+    keys_to_write,
+    matches_backup,
+)
 from etcdmesos.etcd.paging import Page
 
 PATIENCE = 60.0
@@ -61,7 +69,7 @@ class Keys:
             entries = _entries(answer)
             yield from entries
             found = [(one.key, len(one.value)) for one in entries]
-            page = page.following(found, int(answer.get("count", 0)))
+            page = page.next_page(found, int(answer.get("count", 0)))
 
     def put_back(self, differences: Sequence[Difference]) -> list[Difference]:
         """Make these keys as they are wanted, all in one transaction if etcd takes that.
@@ -108,7 +116,7 @@ class Keys:
             return False
         # It is as wanted if an earlier try was carried out, and its answer lost.
         present = _entries(answer["responses"][0]["response_range"])
-        return as_wanted(first.wanted, present[0] if present else None)
+        return matches_backup(first.in_backup, present[0] if present else None)
 
     def _ask(
         self, method: str, request: Mapping[str, Any], *, retry: Mapping[str, Any] | None = None
@@ -132,9 +140,9 @@ class Keys:
 
 
 def _operation(one: Difference) -> dict[str, Any]:
-    if one.wanted is None:
+    if one.in_backup is None:
         return {"request_delete_range": {"key": _text(one.key)}}
-    put = {"key": _text(one.key), "value": _text(one.wanted.value), "lease": str(one.lease)}
+    put = {"key": _text(one.key), "value": _text(one.in_backup.value), "lease": str(one.lease)}
     return {"request_put": put}
 
 
@@ -159,7 +167,7 @@ def _text(content: bytes) -> str:
 def put_back(
     backup: Iterable[Entry],
     keys: Keys,
-    wanted: Wanted,
+    wanted: KeyRestoreOptions,
     tell: Callable[[Progress], None],
     before_writing: Callable[[int], None] = lambda _: None,
 ) -> Progress:
@@ -175,7 +183,7 @@ def put_back(
     if wanted.exact:
         backup = takewhile(lambda entry: entry.key == wanted.prefix, backup)
     cluster = keys.exactly(wanted.prefix) if wanted.exact else keys.below(wanted.prefix)
-    found = due(backup, cluster, wanted, progress, since)
+    found = keys_to_write(backup, cluster, wanted, progress, since)
     first = list(islice(found, 1))
     if first and not wanted.dry_run:
         before_writing(since)
@@ -198,7 +206,9 @@ def write(
         left = [] if dry_run else keys.put_back(batch)
         for one in batch:
             if one in left:
-                names = progress.too_large if one.key in keys.too_large else progress.left
+                names = (
+                    progress.too_large if one.key in keys.too_large else progress.changed_meanwhile
+                )
                 names.add(one.key)
                 continue
             progress.written[one.kind].add(one.key)

@@ -14,7 +14,7 @@ from attrs import frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import Rejected, messages
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed, encoded
-from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED
+from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS
 
 _GRPC_OVERHEAD = 512 * 1024
 """etcd lets gRPC receive this much more than --max-request-bytes."""
@@ -38,7 +38,7 @@ class Limits:
             # gRPC rejects a message by its announced length, and names the limit.
             if found := _TOO_LONG.search(self._rejection("KV/Range", b"", _LONGEST)):
                 options["max-request-bytes"] = str(int(found[1]) - _GRPC_OVERHEAD)
-            counts = range(1, MOST_TXN_OPS_MEASURED + 1)
+            counts = range(1, MAX_MEASURED_TXN_OPS + 1)
             options["max-txn-ops"] = str(bisect_left(counts, True, key=self._too_many))
         return options
 

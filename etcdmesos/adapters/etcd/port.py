@@ -138,7 +138,7 @@ class EtcdAdapter(_ToMembers):
         self._import_due.set()
         super().submit(command)
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._import_due.set()
 
     def _import_progress_probe(self) -> None:
@@ -154,7 +154,7 @@ class EtcdAdapter(_ToMembers):
         except Exception:
             log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
 
-    def _patience(self, command: Command, /) -> float:
+    def _queue_timeout(self, command: Command, /) -> float:
         match command:
             case ProbeMember():
                 return self._probe_timeout

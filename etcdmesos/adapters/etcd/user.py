@@ -22,7 +22,7 @@ from typing import TypeVar
 
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import wants_login
+from etcdmesos.etcd.errors import login_may_help
 
 T = TypeVar("T")
 Authenticate = Callable[[str, str], tuple[str, str]]
@@ -75,7 +75,7 @@ class EtcdUser:
     def is_refused(self, token: str, why: str) -> None:
         """A member did not take `token`: if it does not know it, the next call asks for another."""
         given_long_ago = time.monotonic() >= self._given_at + PAUSE_SECONDS
-        if token == self._token and given_long_ago and wants_login(why, token):
+        if token == self._token and given_long_ago and login_may_help(why, token):
             self._refused_by_one = True
 
     def speaking(self, call: Callable[[str], T], authenticate: Authenticate, seconds: float) -> T:

@@ -23,7 +23,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation
-from etcdmesos.backups.changes import Missed, Revision, Users
+from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
 
 if TYPE_CHECKING:
@@ -135,7 +135,9 @@ class Watch:
                 self._follow(member)
         except MessageTooLong:
             limit = f"{MESSAGE_BYTES_MAX // 2**20} MiB"
-            self._failure = Missed(f"the changes after revision {self._last} exceed {limit}")
+            self._failure = RevisionCompacted(
+                f"the changes after revision {self._last} exceed {limit}"
+            )
         except EtcdMesosError as error:
             self._failure = _explained(error, has_user=user is not None)
         except Exception as error:
@@ -205,7 +207,9 @@ class Watch:
                 if number == last == self._after:
                     continue
                 if number != last + 1:
-                    raise Missed(f"the member sent revision {number} instead of {last + 1}")
+                    raise RevisionCompacted(
+                        f"the member sent revision {number} instead of {last + 1}"
+                    )
                 last = number
                 yield revision
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
-from etcdmesos.backups.changes import Change, Missed
+from etcdmesos.backups.changes import Change, RevisionCompacted
 
 OTHER_CLUSTER = "another cluster answers at this address"
 
@@ -39,7 +39,7 @@ class Answers:
         if not answer.text(_HEADER).startswith(self._header_start):
             raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
         if compacted := answer.number(_COMPACT_REVISION):
-            raise Missed(f"the member has compacted its history to revision {compacted}")
+            raise RevisionCompacted(f"the member has compacted its history to revision {compacted}")
         if answer.number(_CANCELED):
             reason = answer.text(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
             raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")

@@ -26,7 +26,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
 from etcdmesos.backups.changes import Users
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import lacks_access, users_are_off
+from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error
 
 T = TypeVar("T")
 rpc: Any = etcdrpc
@@ -132,7 +132,7 @@ class WatchedMember:
             _call(login, rpc.AuthenticateRequest(), deadline)
         except GatewayError as error:
             if not error.lacks_access:
-                return False if users_are_off(str(error)) else None
+                return False if is_auth_disabled_error(str(error)) else None
         return True
 
     def _needs_user(self, deadline: Deadline) -> bool:
@@ -178,7 +178,7 @@ class WatchedMember:
             if call.exception() is None:
                 self._check(call.result())
                 ttls[lease] = max(0, call.result().grantedTTL)
-            elif lacks_access(call.details() or ""):
+            elif is_access_denied(call.details() or ""):
                 raise GatewayError(Outcome.REFUSED, call.details())
         return ttls
 

@@ -18,7 +18,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, ask
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import (
-    UNKNOWN,
+    UNKNOWN_MEMBER_ID,
     Alarm,
     Fsyncs,
     ListedMember,
@@ -68,7 +68,7 @@ def health_told_to_all(
         )
         member_id, leader = _id(raft["id"]), _id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
-        entry = listing.entry(member_id)
+        entry = listing.by_id(member_id)
         return MemberHealth(
             cluster_id=listing.cluster_id,
             member_id=member_id,
@@ -235,7 +235,7 @@ def _alarms(
         ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity).body
     )
     found = _ALARM.fullmatch(str(said.get("reason", "")))
-    return (Alarm(member_id=UNKNOWN, kind=found[1]),) if found else ()
+    return (Alarm(member_id=UNKNOWN_MEMBER_ID, kind=found[1]),) if found else ()
 
 
 def _variables(

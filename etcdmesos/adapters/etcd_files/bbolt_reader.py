@@ -42,7 +42,7 @@ class Reader:
         self._descriptor = descriptor
         self.meta = last_transaction(descriptor)
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
-            raise bbolt.damaged("it is truncated")
+            raise bbolt.damaged_file_error("it is truncated")
         self._buckets = {
             name: (at + value_at, value)
             for at, leaf in self._leaves_below(self.meta.root)
@@ -64,7 +64,7 @@ class Reader:
         for at, leaf in self.leaves(bucket):
             for name, value, value_at in bbolt.elements(leaf):
                 if name <= before:
-                    raise bbolt.damaged("its entries are out of order")
+                    raise bbolt.damaged_file_error("its entries are out of order")
                 before = name
                 yield name, value, at + value_at
 
@@ -79,7 +79,7 @@ class Reader:
         inline = value[bbolt.BUCKET.size :]
         _, kind, count, _ = bbolt.PAGE.unpack_from(inline.ljust(bbolt.PAGE.size, b"\0"))
         if kind != bbolt.IS_LEAF or len(inline) < bbolt.PAGE.size:
-            raise bbolt.damaged("a bucket is invalid")
+            raise bbolt.damaged_file_error("a bucket is invalid")
         if count:
             yield at + bbolt.BUCKET.size, inline
 
@@ -87,7 +87,7 @@ class Reader:
         """So many bytes from this offset."""
         found = os.pread(self._descriptor, size, at)
         if len(found) != size:
-            raise bbolt.damaged("it is truncated")
+            raise bbolt.damaged_file_error("it is truncated")
         return found
 
     def _leaves_below(self, root: int, backwards: bool = False) -> Iterator[tuple[int, bytes]]:
@@ -96,18 +96,18 @@ class Reader:
         while waiting:
             number = waiting.pop()
             if not bbolt.META_PAGES <= number < pages:
-                raise bbolt.damaged("a page is missing")
+                raise bbolt.damaged_file_error("a page is missing")
             page = self.read(number * page_size, page_size)
             own_number, kind, count, overflow = bbolt.PAGE.unpack_from(page)
             unread -= 1 + overflow
             known = kind == bbolt.IS_LEAF or (kind == bbolt.IS_BRANCH and count)
             if own_number != number or not known or number + overflow >= pages or unread < 0:
-                raise bbolt.damaged(f"page {number} is invalid")
+                raise bbolt.damaged_file_error(f"page {number} is invalid")
             if overflow:
                 page = self.read(number * page_size, (1 + overflow) * page_size)
             if kind == bbolt.IS_BRANCH:
                 waiting += bbolt.children(page)[:: 1 if backwards else -1]
-                if len(waiting) > bbolt.DEEPEST * page_size // bbolt.BRANCH.size:
-                    raise bbolt.damaged("its tree is too deep")
+                if len(waiting) > bbolt.MAX_TREE_DEPTH * page_size // bbolt.BRANCH.size:
+                    raise bbolt.damaged_file_error("its tree is too deep")
             elif count:
                 yield number * page_size, page

@@ -89,7 +89,7 @@ def entry_in(key_value: bytes) -> Entry:
     try:
         fields = Message(key_value)
     except StreamFailed:
-        raise bbolt.damaged("a key cannot be read") from None
+        raise bbolt.damaged_file_error("a key cannot be read") from None
     return Entry(
         key=fields.text(_KEY),
         value=fields.text(_VALUE),
@@ -106,5 +106,5 @@ def key_in(key_value: bytes) -> bytes:
     try:
         size, at = varint(key_value, 1)
     except IndexError:
-        raise bbolt.damaged("a key cannot be read") from None
+        raise bbolt.damaged_file_error("a key cannot be read") from None
     return key_value[at : at + size]

@@ -26,7 +26,7 @@ def facts_in(reader: Reader) -> Facts:
     meta, auth = dict(reader.entries(buckets.META)), dict(reader.entries(buckets.AUTH))
     compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
     last = next(reader.leaves(buckets.KEYS, backwards=True), None)
-    newest = buckets.revision_in(bbolt.span(last[1])[1]) if last else 0
+    newest = buckets.revision_in(bbolt.first_and_last_name(last[1])[1]) if last else 0
     users = Users(
         revision=max(1, int.from_bytes(auth.get(buckets.AUTH_REVISION, b"")[:8], "big")),
         enabled=auth.get(buckets.AUTH_ENABLED) == b"\1",

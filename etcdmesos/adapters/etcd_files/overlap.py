@@ -43,7 +43,11 @@ def after_overlap(
 def _changes_from(reader: Reader, first: int) -> Iterator[tuple[Change, ...]]:
     """The changes of each revision, beginning with `first`."""
     start = buckets.first_name(first)
-    leaves = (leaf for _, leaf in reader.leaves(buckets.KEYS) if bbolt.span(leaf)[1] >= start)
+    leaves = (
+        leaf
+        for _, leaf in reader.leaves(buckets.KEYS)
+        if bbolt.first_and_last_name(leaf)[1] >= start
+    )
     entries = (entry for leaf in leaves for entry in bbolt.elements(leaf) if entry[0] >= start)
     for _, group in groupby(entries, lambda entry: buckets.revision_in(entry[0])):
         yield tuple(Change(buckets.is_delete(name), value) for name, value, _ in group)

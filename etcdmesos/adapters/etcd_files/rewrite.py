@@ -154,7 +154,7 @@ def _verified(path: Path) -> Database:
         Reader(file.fileno())  # says so if the file is no snapshot at all
         size = os.fstat(file.fileno()).st_size - HASH_BYTES
         if _hash_of(file.fileno(), size).digest() != os.pread(file.fileno(), HASH_BYTES, size):
-            raise bbolt.damaged("its integrity hash is missing or wrong")
+            raise bbolt.damaged_file_error("its integrity hash is missing or wrong")
     return Database(path)
 
 
@@ -194,7 +194,7 @@ def _write(
     revision = min(until or facts.revision, keep or facts.revision, facts.revision)
     newest_entry = _copy_keys(source, keys, revision)
     if revision not in (1, newest_entry, facts.compacted):
-        raise bbolt.damaged(f"it lacks revision {revision}")
+        raise bbolt.damaged_file_error(f"it lacks revision {revision}")
     with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
         leases = _Leases(table, source)
         if revision < facts.revision:
@@ -227,9 +227,9 @@ def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
     """Copy the entries up to `revision`.  Returns the revision of the last one, or 0."""
     end, newest = buckets.first_name(revision + 1), b""
     for _, leaf in source.leaves(buckets.KEYS):
-        first, last = bbolt.span(leaf)
+        first, last = bbolt.first_and_last_name(leaf)
         if not newest < first <= last:
-            raise bbolt.damaged("its entries are out of order")
+            raise bbolt.damaged_file_error("its entries are out of order")
         if last >= end:
             kept = [(name, value) for name, value, _ in bbolt.elements(leaf) if name < end]
             keys.extend(kept)
@@ -290,7 +290,7 @@ class _Leases:
         try:
             return Message(row[0]).number(_LEASE_TTL) if row else 0
         except StreamFailed:
-            raise bbolt.damaged("a lease cannot be read") from None
+            raise bbolt.damaged_file_error("a lease cannot be read") from None
 
     def _add(self, lease: int, ttl: int) -> None:
         """The last known TTL counts; 0 is unknown."""

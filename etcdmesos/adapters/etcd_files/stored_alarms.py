@@ -25,7 +25,7 @@ def alarms_in(reader: Reader) -> tuple[Alarm, ...]:
     try:
         stored = [Message(name) for name, _ in reader.entries(buckets.ALARMS)]
     except StreamFailed:
-        raise bbolt.damaged("an alarm cannot be read") from None
+        raise bbolt.damaged_file_error("an alarm cannot be read") from None
     return tuple(
         Alarm(f"{alarm.number(_MEMBER_ID):016x}", _KINDS.get(alarm.number(_KIND), ""))
         for alarm in stored

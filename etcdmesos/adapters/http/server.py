@@ -29,7 +29,7 @@ from etcdmesos.adapters.http.connection import (
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.optional_tls import with_optional_tls
-from etcdmesos.mesos.json_text import legible
+from etcdmesos.mesos.json_text import replace_surrogates
 from etcdmesos.untrusted_text import printable
 from etcdmesos.uvicorn_end import cut_connections, stop_accepting
 
@@ -178,7 +178,9 @@ class _Server(uvicorn.Server):
 
 def json_line(value: Any) -> str:
     """`value` as JSON, in one line that a terminal shows and does not obey."""
-    text = json.dumps(legible(value), ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    text = json.dumps(
+        replace_surrogates(value), ensure_ascii=False, allow_nan=False, separators=(",", ":")
+    )
     if text.isprintable():
         return text
     return "".join(c if c.isprintable() else json.dumps(c)[1:-1] for c in text)
@@ -195,7 +197,7 @@ class Text(PlainTextResponse):
     """Lines for people, who read them in a terminal."""
 
     def render(self, content: Any) -> bytes:
-        lines = str(legible(content)).split("\n")
+        lines = str(replace_surrogates(content)).split("\n")
         return bytes(super().render("\n".join(map(printable, lines))))
 
 
@@ -203,4 +205,4 @@ class Page(HTMLResponse):
     """A page for browsers."""
 
     def render(self, content: Any) -> bytes:
-        return bytes(super().render(legible(content)))
+        return bytes(super().render(replace_surrogates(content)))

@@ -25,19 +25,19 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.members import MemberList, bracketed
 from etcdmesos.locator.choice import (
     Advice,
-    Announced,
-    Answers,
+    Announcement,
     Cluster,
     Hints,
+    MemberResponses,
     NotFound,
-    announced,
-    choose,
-    hints,
-    joined,
-    present,
+    choose_cluster,
+    current_frameworks,
+    hints_from_frameworks,
+    merge_partial_lists,
+    parse_announcement,
 )
-from etcdmesos.locator.holder import admin_of
-from etcdmesos.mesos.master_state import ListedFramework, StateReading, TasksReading
+from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.mesos.master_state import ListedFramework, StateParser, TasksParser
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, FindCluster
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
@@ -133,7 +133,7 @@ class ClusterFinder:
         self._counts = self._found.cluster_id
         return self._found
 
-    def _choose(self, word: Announced | None) -> Cluster:
+    def _choose(self, word: Announcement | None) -> Cluster:
         """Raises NotFound."""
         urls = self._without_word() if word is None else self._by_word(word)
         if self._tls_passthrough and urls and all(url.startswith("https:") for url in urls):
@@ -142,13 +142,19 @@ class ClusterFinder:
             if word.voters:
                 return Cluster(cluster_id=word.cluster_id, voters=word.voters)
         found_id = self._found.cluster_id if self._found else ""
-        return choose(self._ask_members(urls, self._counts), counts=self._counts, found=found_id)
+        return choose_cluster(
+            self._ask_members(urls, self._counts), current_id=self._counts, last_found_id=found_id
+        )
 
-    def _by_word(self, word: Announced) -> Sequence[str]:
+    def _by_word(self, word: Announcement) -> Sequence[str]:
         """Whom to ask about what the scheduler announces.  Raises NotFound."""
         if not word.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {word.why}")
-        self._counts, self._told, self._corrupt = word.cluster_id, word.by_id, word.corrupt
+        self._counts, self._told, self._corrupt = (
+            word.cluster_id,
+            word.client_url_by_id,
+            word.corrupt,
+        )
         if word.reseeding:
             raise NotFound(
                 f"the scheduler is replacing the cluster with a new one: {word.why}", outdated=True
@@ -166,7 +172,7 @@ class ClusterFinder:
         """Give up what is asked of the master.  Does not block."""
         self._reader.close()
 
-    def _ask_schedulers(self, *places: Iterable[str]) -> Announced | None:
+    def _ask_schedulers(self, *places: Iterable[str]) -> Announcement | None:
         urls = list(dict.fromkeys(url for some in places for url in some))
         for url in urls:
             try:
@@ -182,7 +188,7 @@ class ClusterFinder:
         tls_identity = self._tls_identity
         return None if tls_identity is None else lambda: evolve(tls_identity(), server_name="")
 
-    def _ask_members(self, urls: Sequence[str], wanted_id: str) -> Answers:
+    def _ask_members(self, urls: Sequence[str], wanted_id: str) -> MemberResponses:
         """Their lists, up to the first of cluster `wanted_id`; of all when that is ""."""
         lists: list[MemberList] = []
         failures: dict[str, str] = {}
@@ -199,8 +205,8 @@ class ClusterFinder:
                 if lists[-1].whole:
                     break
         if not all(listing.whole for listing in lists):
-            lists = [*joined(lists, self._found, failures)]
-        return Answers(lists=lists, failures=tuple(failures.values()))
+            lists = [*merge_partial_lists(lists, self._found, failures)]
+        return MemberResponses(lists=lists, failures=tuple(failures.values()))
 
     def _list_of(self, url: str) -> MemberList:
         """Raises GatewayError and BadUsage."""
@@ -220,11 +226,11 @@ class ClusterFinder:
         self._pause = min(2 * self._pause or FIRST_PAUSE, longest)
         name = self._wanted.framework_name
         try:
-            listed = present(self._frameworks())
+            listed = current_frameworks(self._frameworks())
         except Unreadable as error:
             self._why_no_hints = str(error)
         else:
-            self._hints = hints(listed, self._wanted.cluster_name)
+            self._hints = hints_from_frameworks(listed, self._wanted.cluster_name)
             master = self._detector.leading()
             self._why_no_hints = (
                 f"framework {name} at the Mesos master {master} has no running member yet"
@@ -243,16 +249,16 @@ class ClusterFinder:
     def _by_summary(self) -> tuple[ListedFramework, ...]:
         """By the smallest answers there are.  Raises NotThere when the master is too old for it."""
         found = []
-        for framework in present(self._read_state(_SUMMARY_PATHS)):
+        for framework in current_frameworks(self._read_state(_SUMMARY_PATHS)):
             path = _TASKS.format(framework.id)
-            tasks = self._reader.read((path, f"/master{path}"), TasksReading())
+            tasks = self._reader.read((path, f"/master{path}"), TasksParser())
             if tasks.keys() - {framework.id}:
                 raise NotThere("the master cannot list the tasks of one framework")
             found.append(framework.with_tasks(tasks.get(framework.id, ())))
         return tuple(found)
 
     def _read_state(self, paths: Sequence[str]) -> tuple[ListedFramework, ...]:
-        return self._reader.read(paths, StateReading(self._wanted.framework_name)).frameworks
+        return self._reader.read(paths, StateParser(self._wanted.framework_name)).frameworks
 
 
 # Asking schedulers
@@ -286,7 +292,7 @@ def admin_address(url: str) -> MasterAddress:
 
 def ask_scheduler(
     url: str, cluster_name: str, tls_identity: IdentityProvider | None = None
-) -> Announced:
+) -> Announcement:
     """What the scheduler at `url` announces, within 2 s; `tls_identity` is for HTTPS.  Raises
     NoWord."""
     try:
@@ -301,13 +307,13 @@ def ask_scheduler(
             if answer.status != 200:
                 raise NoWord(f"{address} answered {answer.told()}")
             stats = json.loads(answer.body(_BODY_BYTES_MAX))
-            word = announced(stats, cluster_name)
+            word = parse_announcement(stats, cluster_name)
     except (BadUsage, NotSent, AnswerLost) as error:
         raise NoWord(str(error)) from error
     except (ValueError, RecursionError) as error:
         raise NoWord(f"the server at {url!r:.200} {str(error) or 'is not a scheduler'}") from error
     if word is None:
-        leader = admin_of(stats.get("holder"))
+        leader = leader_admin_address(stats.get("holder"))
         instead = f"{scheme}://{leader}" if leader else ""
         raise NoWord(f"the scheduler at {address} is a standby", instead=instead)
     return word
@@ -331,7 +337,7 @@ class FinderPort(Port):
         super().__init__(post, OrderedWorker("finder"))
         self._finder = finder
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._finder.close()
 
     def _carry_out(self, command: Command) -> Event:

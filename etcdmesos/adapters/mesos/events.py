@@ -31,7 +31,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.mesos.offers import InverseOffer, Offer
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.statemachine.ports import Post
-from etcdmesos.untrusted_text import cut
+from etcdmesos.untrusted_text import truncate_text
 
 logger = logging.getLogger(__name__)
 
@@ -102,7 +102,7 @@ class SubscriptionEvents:
     def error(self, _driver: Any, message: str) -> None:
         with self._lock:
             self._refused = True
-        self._tell(FrameworkRefused(message=cut(message)))
+        self._tell(FrameworkRefused(message=truncate_text(message)))
 
     def resourceOffers(self, _driver: Any, offers: Sequence[Json]) -> None:  # noqa: N802
         readable: list[Offer] = []

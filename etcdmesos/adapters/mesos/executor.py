@@ -169,7 +169,7 @@ class MesosExecutor(Port):
         subscription = self._subscription
         self._begin(command, lambda: self._send(command, subscription))
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         if self._subscription is not None:
             self._subscription.stop()
             self._subscription.join(CLOSE_WITHIN)

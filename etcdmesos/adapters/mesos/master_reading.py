@@ -36,10 +36,10 @@ from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import (
     MasterState,
-    QuotaReading,
-    StateReading,
+    QuotaParser,
+    StateParser,
 )
-from etcdmesos.mesos.possible_offers import OffersReading, only_volumes
+from etcdmesos.mesos.possible_offers import OffersParser, only_volumes
 
 T_co = TypeVar("T_co", covariant=True)
 T = TypeVar("T")
@@ -128,13 +128,13 @@ class MasterReader:
 
     def state(self, framework_name: str, role: str) -> MasterState:
         """Read the master's state, and the volumes and quota of `role`.  Raises Unreadable."""
-        state = self.read(STATE_PATHS, StateReading(framework_name, role))
+        state = self.read(STATE_PATHS, StateParser(framework_name, role))
         if role != "*":  # which has neither
             with contextlib.suppress(NotThere):
-                agents = self.read(AGENTS_PATHS, OffersReading(role))
+                agents = self.read(AGENTS_PATHS, OffersParser(role))
                 state = evolve(state, idle_volumes=only_volumes(agents))
             with contextlib.suppress(Unreadable):  # it only explains what happens
-                left = self.read(ROLES_PATHS, QuotaReading(role))
+                left = self.read(ROLES_PATHS, QuotaParser(role))
                 state = evolve(state, quota_left=left)
         return state
 

@@ -26,7 +26,7 @@ from etcdmesos.adapters.mesos.master_reading import (
 from etcdmesos.cluster.state.commands import Command, ReadLastWords
 from etcdmesos.cluster.state.events import Event, LastWordsRead
 from etcdmesos.errors import BadUsage
-from etcdmesos.mesos.master_state import AgentReading, last_words, sandbox_of
+from etcdmesos.mesos.master_state import AgentAddressParser, summarize_stderr, virtual_sandbox_path
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
@@ -148,7 +148,9 @@ class Sandboxes:
     def _agent(self, agent_id: str) -> MasterAddress:
         # Certificates are for names.
         secure = (self._detector.leading() or "").startswith("https://")
-        found = self._master.read(agent_paths(agent_id), AgentReading(agent_id, by_name=secure))
+        found = self._master.read(
+            agent_paths(agent_id), AgentAddressParser(agent_id, by_name=secure)
+        )
         if not found:
             raise Unreadable(f"agent {agent_id} is not connected to the master")
         try:
@@ -212,12 +214,12 @@ class LastWordsReader(Port):
         super().__init__(post, OrderedWorker("last-words"))
         self._sandboxes = sandboxes
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._sandboxes.close()
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, ReadLastWords)
         status = command.status
-        path = f"{sandbox_of(command.framework_id, status.executor_id)}/stderr"
-        words = last_words(self._sandboxes.read(status.agent_id, path).text)
+        path = f"{virtual_sandbox_path(command.framework_id, status.executor_id)}/stderr"
+        words = summarize_stderr(self._sandboxes.read(status.agent_id, path).text)
         return LastWordsRead(member=command.member, status=status, text=words)

@@ -47,7 +47,7 @@ from etcdmesos.cluster.state.events import (
     Disconnected,
     Event,
 )
-from etcdmesos.mesos.master_state import CapabilitiesReading
+from etcdmesos.mesos.master_state import CapabilitiesParser
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
 from etcdmesos.statemachine.ports import Post
@@ -134,7 +134,7 @@ class MesosScheduler(Port):
         if self._subscription is not None:
             self._subscription.join(_CLOSE_SECONDS)
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._reader.close()
         self._end("the Mesos adapter was closed")
 
@@ -194,7 +194,7 @@ class MesosScheduler(Port):
 
     # Calls
 
-    def _patience(self, _command: Command, /) -> float:
+    def _queue_timeout(self, _command: Command, /) -> float:
         return self._limits.call_seconds
 
     def _decline_inverse(
@@ -316,7 +316,7 @@ def _with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
     capable = set()
     try:
         for agent_id in sorted({task.agent_id for task in tasks if task.reserve or task.create}):
-            capabilities = reader.read(agent_paths(agent_id), CapabilitiesReading(agent_id))
+            capabilities = reader.read(agent_paths(agent_id), CapabilitiesParser(agent_id))
             if _OPERATION_FEEDBACK in capabilities:
                 capable.add(agent_id)
     except Unreadable as error:

@@ -15,7 +15,7 @@ from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import SCHEDULE_PATHS, MasterReader, StateLimits
 from etcdmesos.cluster.state.commands import Command, ReadMaintenance, ReadMasterState
 from etcdmesos.cluster.state.events import Event, MaintenanceRead, MasterStateRead
-from etcdmesos.mesos.offers import ScheduleReading
+from etcdmesos.mesos.offers import ScheduleParser
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
@@ -59,15 +59,15 @@ class MasterStateReader(Port):
             detector, credentials=credentials, limits=self._limits, tls_identity=tls_identity
         )
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._reader.close()
 
-    def _patience(self, _command: Command, /) -> float:
+    def _queue_timeout(self, _command: Command, /) -> float:
         return self._limits.seconds
 
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, ReadMaintenance):
-            machines = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
+            machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock())
         assert isinstance(command, ReadMasterState)
         state = self._reader.state(self._framework_name, self._role)

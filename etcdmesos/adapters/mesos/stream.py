@@ -34,7 +34,7 @@ from etcdmesos.adapters.http.client import (
 from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https, remedy, untrusted
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos import json_text
-from etcdmesos.mesos.json_text import Decoder
+from etcdmesos.mesos.json_text import RecordIoDecoder
 from http_parser.http import HttpParser
 
 logger = logging.getLogger(__name__)
@@ -114,7 +114,7 @@ class EventStream(Connection):  # type: ignore[misc]
         self._address = address
         self._callback = reader
         self._parser = HttpParser()
-        self._decoder = Decoder()
+        self._decoder = RecordIoDecoder()
         self._refusal = b""
         self._stream_id: str | None = None
         self._request = reader.gen_request()

@@ -28,11 +28,11 @@ from etcdmesos.adapters.etcd.http import Deadline
 from etcdmesos.adapters.etcd.without_login import members_at
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
-from etcdmesos.certificates.contents import DAY, members_name, of_application, of_member
+from etcdmesos.certificates.contents import DAY, client_contents, member_contents, members_name
 from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import distrusts, last_words
-from etcdmesos.etcd.versions import dotted
+from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
+from etcdmesos.etcd.versions import format_version
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE
 from etcdmesos.executor.plans import command_line
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -112,7 +112,7 @@ class _Member:
             key_file=key_file,
             memory=self.derived.memory,
             disk=self.derived.disk,
-            version=dotted(self.version),
+            version=format_version(self.version),
         )
         return [str(self.etcd.absolute()), *arguments]
 
@@ -131,7 +131,7 @@ def check_options(
     if version < LONG_ENTRIES_SINCE and number(options, _REQUESTS) > LONGEST_REQUEST:
         raise BadUsage(
             f"-etcd-option=max-request-bytes: must be at most {LONGEST_REQUEST} with etcd "
-            f"{dotted(version)}, which cannot restart after a larger request"
+            f"{format_version(version)}, which cannot restart after a larger request"
         )
 
 
@@ -216,8 +216,8 @@ def _identities(authority: Authority) -> tuple[Identity, Identity]:
     """Issue the TLS identities of a member and of this scheduler."""
     now, name = datetime.now(UTC).timestamp(), members_name("trial")
     contents = (
-        of_member(framework="trial", member="trial", places=(), now=now, lifetime=DAY),
-        of_application("trial", now, DAY),
+        member_contents(framework="trial", member="trial", hosts=(), now=now, lifetime=DAY),
+        client_contents("trial", now, DAY),
     )
     issued = [authority.issue(content) for content in contents]
     member, scheduler = (
@@ -252,7 +252,7 @@ def _response_error(
             wrong = ""
         except (GatewayError, ValueError) as error:
             silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
-            problem = "" if silent and not distrusts(str(error)) else str(error)
+            problem = "" if silent and not is_certificate_error(str(error)) else str(error)
             wrong_since = wrong_since if wrong else time.monotonic()
             wrong = problem
         if wrong and time.monotonic() - wrong_since > _GRACE:
@@ -310,4 +310,4 @@ def _last_words(command: Sequence[str], folder: str) -> str:
         timeout=SECONDS,
         check=False,
     )
-    return last_words(ended.stderr)
+    return last_error_in_log(ended.stderr)

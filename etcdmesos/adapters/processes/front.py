@@ -19,7 +19,7 @@ from etcdmesos.proxy.model import (
     FrontStarted,
     SignalFront,
     StartFront,
-    proves_well,
+    front_is_healthy,
 )
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
@@ -93,7 +93,9 @@ class FrontProcess(Port):
         try:
             with request("GET", url, limits=Limits(total=CHECK_WITHIN)) as answer:
                 body = answer.body(_ANSWER_BYTES_MAX)
-                well = proves_well(command.kind, answer.status, body, has_users=command.has_users)
+                well = front_is_healthy(
+                    command.kind, answer.status, body, has_users=command.has_users
+                )
         except RequestFailed:
             well = False
         return FrontChecked(run=command.run, well=well)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.processes.child_process import through_loader
 from etcdmesos.errors import BadUsage, Unavailable
-from etcdmesos.etcd.versions import OLDEST
+from etcdmesos.etcd.versions import OLDEST_SUPPORTED
 
 VERSION_LIMIT = 10.0
 """Seconds that a program may take to tell its version, or what a command of it can do."""
@@ -101,7 +101,7 @@ def etcd_version(path: Path) -> tuple[int, ...]:
     if match is None:
         raise BadUsage(f"-etcd-bin={path}: is not etcd: unexpected output from --version")
     version = tuple(int(part) for part in match.groups())
-    if version < OLDEST:
+    if version < OLDEST_SUPPORTED:
         raise BadUsage(
             f"-etcd-bin={path}: is etcd {match[0].split()[-1]}, but must be 3.4 or newer"
         )

@@ -20,7 +20,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.processes.child_process import CannotStart, ChildProcess, Ended
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import last_words
+from etcdmesos.etcd.errors import last_error_in_log
 from etcdmesos.statemachine.threads import WorkerClosed
 
 log = logging.getLogger(__name__)
@@ -145,7 +145,7 @@ class Programs:
         def ended(seconds: float) -> str:
             if not over and (one := _wait(end, seconds)) is not None:
                 over.append(one)
-            return _words(over[0], last_words) if over else ""
+            return _words(over[0], last_error_in_log) if over else ""
 
         def stop() -> None:
             self._child.signal(self._runs, signal.SIGTERM)
@@ -213,7 +213,7 @@ def _words(ended: Ended | CannotStart | None, speaking: Callable[[str], str]) ->
 
 def _last_line(log: str) -> str:
     line = (log.strip().splitlines() or [""])[-1]
-    return (last_words(line) if line.startswith("{") else "") or line[-300:]
+    return (last_error_in_log(line) if line.startswith("{") else "") or line[-300:]
 
 
 def free_port() -> int:

@@ -16,7 +16,7 @@ from typing import Any
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
 from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.proxy.model import CheckMember, MemberChecked
 from etcdmesos.proxy.routing import Condition, Endpoint
 from etcdmesos.statemachine.ports import Post
@@ -150,7 +150,7 @@ class _Probe:
         if status == http.client.OK:
             return dict(json.loads(body)["header"])
         error = one_line(body)
-        if lacks_access(error):
+        if is_access_denied(error):
             return None
         if "etcdserver: no leader" in error or "etcdserver: leader changed" in error:
             raise _CheckFailed(Condition.NO_LEADER, "the member has no leader")

@@ -18,14 +18,14 @@ from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Plan, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import (
-    NO_WHOLE,
+    BROKEN_BACKUP_REASON,
+    DamagedBackup,
     NoSuchBackup,
-    Unsound,
 )
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.state.settings import SLOWEST
+from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 
 Tester = Callable[[Manifest, float], bool]
 """Restores a backup, which is fetched within so many seconds; False if that was not tried."""
@@ -49,7 +49,7 @@ def checked(
     where = f"{source.folder}/" if source.folder else ""
     try:
         point = _sound(command, repository, tried, built, recent)
-    except Unsound as error:
+    except DamagedBackup as error:
         name, reason = where + error.name, error.reason
         last = error.last if isinstance(error, LogBroken) else 0
         if last and source.at not in (None, END):
@@ -75,16 +75,16 @@ def _sound(
         request = evolve(request, source=evolve(request.source, at=None), with_log=False)
     plan = plan_restore(view, request)
     base = plan.base
-    seconds = command.seconds + base.size / SLOWEST
+    seconds = command.seconds + base.size / MIN_TRANSFER_BYTES_PER_SECOND
     try:
         if plan.revision and built is not None:
             return moved(plan, built(plan, seconds))
         if tried is None or not tried(base, seconds):
             repository.check(base, seconds=seconds)
     except NotThere as error:  # an index may name what somebody has deleted
-        raise Unsound(base.name, NO_WHOLE) from error
+        raise DamagedBackup(base.name, BROKEN_BACKUP_REASON) from error
     except (Damaged, NotRestorable) as error:
-        raise Unsound(base.name, str(error).removeprefix(f"{base.name} ")) from error
+        raise DamagedBackup(base.name, str(error).removeprefix(f"{base.name} ")) from error
     return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
 
 

@@ -50,7 +50,7 @@ class RestorePort(Port):
         super().close()
         self._snapshots.close()
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._snapshots.cancel()
         self._relay.end()
 

@@ -31,16 +31,16 @@ from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
-from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Manifest, is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restored import Doubts, caveat
 from etcdmesos.backups.source import (
     LATEST,
+    DamagedBackup,
     NoSuchBackup,
     Source,
-    Unsound,
 )
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
@@ -84,7 +84,7 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
     request = evolve(request, source=source, with_log=False)
     try:
         return plan_restore(RepositoryView(repository.catalogue(), repository.log), request).base
-    except (NoSuchBackup, Unsound):
+    except (NoSuchBackup, DamagedBackup):
         if source.newest:
             raise
         return None
@@ -93,10 +93,10 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
 def source_at(path: Path) -> Source | None:
     """What `path` is called in a cluster's folder: a backup's name, or `latest` where no file is
     called so.  None for any other file."""
-    name = path.name.removesuffix(SNAPSHOT)
+    name = path.name.removesuffix(SNAPSHOT_SUFFIX)
     if name == LATEST and not path.exists():
         return Source()
-    return Source(name=name) if is_name(name) else None
+    return Source(name=name) if is_backup_name(name) else None
 
 
 def open_saved(

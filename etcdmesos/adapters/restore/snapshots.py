@@ -33,18 +33,18 @@ from etcdmesos.adapters.restore.saved import (
 )
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.drill import NotRestorable, NotTried
-from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Manifest, is_backup_name
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Plan, Request
 from etcdmesos.backups.source import (
+    DamagedBackup,
     NoSuchBackup,
     Source,
-    Unsound,
 )
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.state.settings import SLOWEST
+from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 from etcdmesos.errors import BadUsage
 
 log = logging.getLogger(__name__)
@@ -114,7 +114,9 @@ class Snapshots:
     @contextlib.contextmanager
     def copy(self, point: RestorePoint, seconds: float, room: int) -> Iterator[Path]:
         """The snapshot of `point` as a file, in a temporary folder with space for another."""
-        point, read = self.reading(point, seconds + point.size / SLOWEST, room)
+        point, read = self.reading(
+            point, seconds + point.size / MIN_TRANSFER_BYTES_PER_SECOND, room
+        )
         with private_folder(self._tools.folder, point.size) as folder:
             path = folder / "copy.db"
             with read() as blocks, path.open("wb") as file:
@@ -136,8 +138,8 @@ class Snapshots:
     @contextlib.contextmanager
     def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
         # Opened for each reading: a target is used from one thread at a time.
-        target, name = self._target(source.folder), source.there.name
-        with target.read(name + SNAPSHOT, seconds=seconds) as blocks:
+        target, name = self._target(source.folder), source.within_folder.name
+        with target.read(name + SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
             yield age.plaintext(blocks, self._keys, name)
 
     # Found and read back
@@ -236,7 +238,7 @@ class Snapshots:
                 return logged
             backup = backup_at(file, _wall_clock, command.request)
             if backup is not None:
-                file = file.with_name(backup.name + SNAPSHOT)
+                file = file.with_name(backup.name + SNAPSHOT_SUFFIX)
             saved = self._open(file, backup, source.at)
             point = saved.point
             trial = partial(try_snapshot, saved.content, point.size, self._tools, self._cancelled)
@@ -244,8 +246,8 @@ class Snapshots:
             return BackupChecked(source=source, point=point)
         except (NotSaved, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
-        except Unsound as error:
-            file = file.with_name(error.name + SNAPSHOT)
+        except DamagedBackup as error:
+            file = file.with_name(error.name + SNAPSHOT_SUFFIX)
             return BackupDamaged(source=source, name=str(file), reason=error.reason)
         except NoSuchBackup as error:
             return BackupDamaged(source=source, name="", reason=f"{file}: {error}")
@@ -265,9 +267,9 @@ class Snapshots:
             return None
         answer = self._check_in(repository, command)
         if isinstance(answer, BackupDamaged):
-            name = answer.name + SNAPSHOT if is_name(answer.name) else answer.name
+            name = answer.name + SNAPSHOT_SUFFIX if is_backup_name(answer.name) else answer.name
             return evolve(answer, name=name and str(file.parent / name))
-        path = str(file.with_name(answer.point.name + SNAPSHOT))
+        path = str(file.with_name(answer.point.name + SNAPSHOT_SUFFIX))
         answer = BackupChecked(source=source, point=evolve(answer.point, name=path, path=path))
         self._call_it(answer)
         return answer

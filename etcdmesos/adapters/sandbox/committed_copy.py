@@ -15,7 +15,7 @@ from pathlib import Path
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import copy_file, size_of
-from etcdmesos.etcd.disk_budget import to_run
+from etcdmesos.etcd.disk_budget import disk_needed_to_run
 from etcdmesos.executor.model import LogEnd
 
 _REQUEST, _MEMBERSHIP_CHANGE = 0, 1
@@ -27,7 +27,7 @@ _ADD, _REMOVE = 0, 1
 def bytes_to_run(data: Path, *, link: bool) -> int:
     """The disk space that etcd needs on a copy of `data`.  Raises OSError."""
     log = 0 if link else size_of(data / wal.FOLDER)
-    return to_run(sum(file.stat().st_size for file in _state_files(data))) + log
+    return disk_needed_to_run(sum(file.stat().st_size for file in _state_files(data))) + log
 
 
 def _state_files(data: Path) -> list[Path]:

@@ -34,7 +34,7 @@ from etcdmesos.adapters.sandbox.files import (
 )
 from etcdmesos.etcd.bbolt import NotReadable
 from etcdmesos.etcd.members import MemberHealth
-from etcdmesos.protocol.orders import COPIED
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 log = logging.getLogger(__name__)
 
@@ -139,7 +139,7 @@ def snapshot_of_copy(
     try:
         copy_committed(data, target, programs.go_on, link=link)
         with programs.copy_of(etcd, str(target), name, ports, tls) as running:
-            within = COPY_SERVES_WITHIN + size_of(data) / COPIED
+            within = COPY_SERVES_WITHIN + size_of(data) / COPY_BYTES_PER_SECOND
             status = _serving(
                 running.client_url, running.ended, programs.go_on, tls_identity, within
             )

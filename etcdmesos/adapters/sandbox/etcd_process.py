@@ -30,7 +30,7 @@ from etcdmesos.adapters.processes.child_process import (
 from etcdmesos.adapters.sandbox.files import NotInSandbox, is_full
 from etcdmesos.adapters.sandbox.own_data import DataInUse, DataOutOfSight, NoSuchData, take_over
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.versions import OLDEST, dotted
+from etcdmesos.etcd.versions import OLDEST_SUPPORTED, format_version
 from etcdmesos.executor.commands import (
     AwaitedPeer,
     OwnData,
@@ -301,8 +301,8 @@ def etcd_version(binary: str) -> str:
     if match is None:
         raise CannotStart(f"{binary} is not etcd: unexpected output from --version")
     version = f"{match[1]}.{match[2]}.{match[3]}"
-    if (int(match[1]), int(match[2])) < OLDEST[:2]:
-        oldest = dotted(OLDEST[:2])
+    if (int(match[1]), int(match[2])) < OLDEST_SUPPORTED[:2]:
+        oldest = format_version(OLDEST_SUPPORTED[:2])
         raise CannotStart(f"etcd {version} is too old: {oldest} or newer is needed")
     return version
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor.model import ExecutorRecord
-from etcdmesos.statemachine.plain_values import plain, structured
+from etcdmesos.statemachine.plain_values import from_json_data, to_json_data
 
 FILE = "executor.json"
 
@@ -38,7 +38,7 @@ class SandboxRecord:
             raise StoreUnavailable(f"{FILE}: {error.strerror}") from error
         try:
             # One of an older version has fewer fields, and the rest have their defaults.
-            record: ExecutorRecord = structured(ExecutorRecord, json.loads(data))
+            record: ExecutorRecord = from_json_data(ExecutorRecord, json.loads(data))
         except (ValueError, TypeError) as error:
             raise RecordUnreadable(f"{FILE} is damaged: {error!r}") from error
         return record
@@ -50,7 +50,7 @@ class SandboxRecord:
             if record.held is not None:
                 with suppress(OSError):  # only a note; the record is what counts
                     _write(held, f"{record.held}\n".encode())
-            _write(self._file, json.dumps(plain(record)).encode())
+            _write(self._file, json.dumps(to_json_data(record)).encode())
             if record.held is None:
                 held.unlink(missing_ok=True)
             folder = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)

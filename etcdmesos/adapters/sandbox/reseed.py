@@ -46,7 +46,7 @@ from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members
 from etcdmesos.adapters.sandbox.v2_data import has_v2_keys, old_entry, refused_entry
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.etcd.disk_budget import MARGIN, NEW_LOG, to_run
+from etcdmesos.etcd.disk_budget import MARGIN_BYTES, NEW_LOG_BYTES, disk_needed_to_run
 from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
@@ -72,7 +72,7 @@ from etcdmesos.executor.events import (
     SnapshotSaved,
 )
 from etcdmesos.executor.holding import FOLDER
-from etcdmesos.protocol.orders import COPIED, SavedSnapshot
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, SavedSnapshot
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -155,7 +155,7 @@ class ContainerDisk:
 
     def _over(self, wanted: int, limit: int) -> int:
         """How much there would be beyond the limit, if that counts."""
-        over = size_of(self._disk) + wanted + MARGIN - limit if limit else 0
+        over = size_of(self._disk) + wanted + MARGIN_BYTES - limit if limit else 0
         return over if over > 0 and self._counts() else 0
 
     def _counts(self) -> bool:
@@ -242,7 +242,7 @@ class Reseed(Port):
             self._cancelled.clear()
         super().submit(command)
 
-    def _break_off(self) -> None:
+    def _interrupt_commands(self) -> None:
         self._ended.set()
         self._cancelled.set()
         self._programs.close()
@@ -372,13 +372,13 @@ class Reseed(Port):
         if (found := sha256_of(snapshot)) != command.sha256:
             raise NotInSandbox(f"{command.snapshot} is damaged: its SHA-256 is now {found}")
         size = snapshot.stat().st_size
-        self._room.need(to_run(size), command.room)
-        need_room(data.parent, to_run(size))
+        self._room.need(disk_needed_to_run(size), command.room)
+        need_room(data.parent, disk_needed_to_run(size))
         if aside.exists():
             raise NotInSandbox(f"{command.aside} already exists")
         self._programs.go_on()
         move(data, aside)
-        within = RESTORE_WITHIN + size / COPIED
+        within = RESTORE_WITHIN + size / COPY_BYTES_PER_SECOND
         self._programs.run(tool, restore_arguments(command), within)
         self._programs.go_on()
         data.chmod(0o700)
@@ -399,7 +399,7 @@ class Reseed(Port):
         for path in command.paths:
             remove(self._sandbox / path)
         if command.room.limit:
-            self._room.make(NEW_LOG, command.room)
+            self._room.make(NEW_LOG_BYTES, command.room)
         return CommandDone(command=command)
 
 

@@ -11,7 +11,7 @@ from kazoo.exceptions import KazooException, NoNodeError
 from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession
 from etcdmesos.adapters.zookeeper.election import FOLDER
 from etcdmesos.adapters.zookeeper.lookout import Lookout
-from etcdmesos.cluster.election import queue_of
+from etcdmesos.cluster.election import election_queue
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event, SchedulersSeen
 from etcdmesos.statemachine.ports import Post
@@ -44,7 +44,7 @@ class ContenderWatch:
 
     def _read(self) -> Iterator[Contender]:
         listing = methodcaller("get_children_async", self._path, watch=self._lookout.wake)
-        for name in queue_of(self._session.ask(listing)):
+        for name in election_queue(self._session.ask(listing)):
             with suppress(NoNodeError):
                 data, _ = self._session.ask(methodcaller("get_async", f"{self._path}/{name}"))
                 yield Contender.from_bytes(data) or Contender(host="unknown", pid=0, admin="")

@@ -78,7 +78,7 @@ class Election:
             )
 
     def _look(self) -> float:
-        before, look = self._rules.unanswered, self._rules.look()
+        before, look = self._rules.last_error, self._rules.poll()
         try:
             question = next(look)
             while True:
@@ -87,18 +87,18 @@ class Election:
                 except (AnswerLost, NotConnected) as error:
                     question = look.throw(error)
                 except KazooException as error:
-                    question = look.throw(rules.Refused(words(error)))
+                    question = look.throw(rules.RequestRejected(words(error)))
                 else:
                     question = look.send(answer)
         except StopIteration as end:
             pause: float = end.value
-        if self._rules.unanswered not in ("", before):
+        if self._rules.last_error not in ("", before):
             logger.warning(
-                "cannot take part in the election", extra={"reason": self._rules.unanswered}
+                "cannot take part in the election", extra={"reason": self._rules.last_error}
             )
         return pause
 
-    def _ask(self, question: rules.Question) -> Any:
+    def _ask(self, question: rules.ElectionRequest) -> Any:
         match question:
             case rules.ListContenders(seconds=seconds):
                 return self._list(seconds)
@@ -107,9 +107,9 @@ class Election:
                     lambda client: client.exists_async(f"{self._path}/{name}"), seconds=seconds
                 )
                 return None if stat is None else stat.ephemeralOwner
-            case rules.ReadHolder(name=name, seconds=seconds):
+            case rules.ReadSchedulerName(name=name, seconds=seconds):
                 return self._read_holder(name, seconds)
-            case rules.Stand():
+            case rules.JoinQueue():
                 return self._stand()
 
     def _list(self, seconds: float) -> list[str]:

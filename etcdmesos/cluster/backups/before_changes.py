@@ -10,14 +10,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups import purpose
-from etcdmesos.cluster.backups.member_choice import chosen
+from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 
-FRESH = 600.0
+RECENT_BACKUP_SECONDS = 600.0
 """A removal or a rollout step needs no new backup if the newest is at most this many seconds
 old."""
 
@@ -37,15 +37,17 @@ def wait_for_backup(
     model, view = context.model, context.model.backups
     if not _backup_is_likely(model, state, context.now) or _has_recent_backup(model, context.now):
         return context, False
-    if view.preceding is None or view.preceding[0] != member.name:
-        view = evolve(view, preceding=(member.name, context.now), asked=True, reason=reason)
+    if view.waiting_removal is None or view.waiting_removal[0] != member.name:
+        view = evolve(
+            view, waiting_removal=(member.name, context.now), requested=True, reason=reason
+        )
         context = context.update(backups=view)
-    assert view.preceding is not None
-    deadline = view.preceding[1] + REMOVAL_WAIT_SECONDS
+    assert view.waiting_removal is not None
+    deadline = view.waiting_removal[1] + REMOVAL_WAIT_SECONDS
     return (context, False) if context.now >= deadline else (context.wake_by(deadline), True)
 
 
-def backed_up(model: Model, now: float) -> bool:
+def is_backed_up(model: Model, now: float) -> bool:
     """Return whether a recent backup exists or backups are off, so that a member may be stopped."""
     view = model.backups
     if model.settings.backups is None or _has_recent_backup(model, now):
@@ -53,47 +55,55 @@ def backed_up(model: Model, now: float) -> bool:
     # A slow backup is already too old when it completes.  Count its age from its completion, or a
     # rollout would wait forever.
     of_this_cluster = view.last is not None and view.last.cluster_id == model.record.cluster_id
-    return of_this_cluster and view.last_ended is not None and now - view.last_ended <= FRESH
+    return (
+        of_this_cluster
+        and view.last_completed_at is not None
+        and now - view.last_completed_at <= RECENT_BACKUP_SECONDS
+    )
 
 
 def ask_for_backup(context: Context, reason: str) -> Context:
     """Request a backup, unless one is already requested, in progress, or waiting for a retry."""
     view = context.model.backups
-    if view.asked or view.failures or (view.run is not None and not view.run.of_leftover):
+    if view.requested or view.failures or (view.run is not None and not view.run.is_of_leftover):
         return context
-    return context.update(backups=evolve(view, asked=True, reason=reason))
+    return context.update(backups=evolve(view, requested=True, reason=reason))
 
 
-def backup_awaited(model: Model, now: float) -> Reason | None:
+def removal_backup_blocker(model: Model, now: float) -> Reason | None:
     """Return a reason if a member's removal is waiting for a backup, or else None."""
-    awaited = model.backups.preceding
+    awaited = model.backups.waiting_removal
     if awaited is None or now >= awaited[1] + REMOVAL_WAIT_SECONDS:
         return None
     return Reason(Code.WAITING_FOR_BACKUP, member=awaited[0])
 
 
-def wait_no_more(context: Context) -> Context:
+def reset_backup_wait(context: Context) -> Context:
     """Forget the removal that waited for a backup, so that the next removal waits again."""
     view = context.model.backups
-    if view.preceding is None:
+    if view.waiting_removal is None:
         return context
-    return context.update(backups=evolve(view, preceding=None))
+    return context.update(backups=evolve(view, waiting_removal=None))
 
 
 def _backup_is_likely(model: Model, state: Assessment, now: float) -> bool:
     """Return whether the target is readable, the last backup did not fail, and a member is fit."""
     view = model.backups
     target_readable = model.settings.backups is not None and view.catalogue is not None
-    return target_readable and not view.failures and chosen(model, state, now) is not None
+    return (
+        target_readable and not view.failures and member_to_back_up(model, state, now) is not None
+    )
 
 
 def _has_recent_backup(model: Model, now: float) -> bool:
-    """Return whether a backup of this cluster began at most `FRESH` seconds ago."""
+    """Return whether a backup of this cluster began at most `RECENT_BACKUP_SECONDS` seconds ago."""
     view = model.backups
     cluster_id = model.record.cluster_id
-    started_at = view.last_begun
+    started_at = view.last_started_at
     if view.last is not None and view.last.cluster_id == cluster_id and started_at is not None:
-        return now - started_at <= FRESH
+        return now - started_at <= RECENT_BACKUP_SECONDS
     newest = next(iter(current_backups(model)), None)
     # Its time may come from another host's clock, so do not trust a time far in the future.
-    return newest is not None and abs(model.unix_time(now) - newest.taken_at) <= FRESH
+    return (
+        newest is not None and abs(model.unix_time(now) - newest.taken_at) <= RECENT_BACKUP_SECONDS
+    )

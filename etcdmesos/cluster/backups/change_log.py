@@ -11,11 +11,11 @@ from attrs import evolve
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.change_log.controller import controller
-from etcdmesos.change_log.model import RequestBackup, Situation, Watched
+from etcdmesos.change_log.model import MemberToWatch, RequestBackup, Situation
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
-from etcdmesos.cluster.backups.schedule import plan_look
-from etcdmesos.cluster.corruption.comparing import suspected
-from etcdmesos.cluster.corruption.suspect_log import plan_marks
+from etcdmesos.cluster.backups.schedule import plan_catalogue_read
+from etcdmesos.cluster.corruption.comparing import may_be_corrupt
+from etcdmesos.cluster.corruption.suspect_log import plan_marking_suspect_log
 from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import in_force
@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.context import with_fields
 from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
 
 
@@ -34,11 +34,13 @@ def plan_change_log(context: Context) -> Context:
     segments.
     """
     model = context.model
-    if not model.settings.change_log or not (model.store.loaded or model.follower.cluster_id):
+    if not model.settings.change_log_interval or not (
+        model.store.loaded or model.follower.cluster_id
+    ):
         return context
     if model.phase == "recovering" and model.record.served:
-        context = plan_look(context)
-    return plan_marks(_plan_saving_hash(_plan_follower(context)))
+        context = plan_catalogue_read(context)
+    return plan_marking_suspect_log(_plan_saving_hash(_plan_follower(context)))
 
 
 def _plan_follower(context: Context) -> Context:
@@ -47,7 +49,7 @@ def _plan_follower(context: Context) -> Context:
     situation = _situation_for_follower(model, context.now)
     wake_at = model.follower_wakes_at
     if situation != model.follower.situation:
-        context = context.update(follower=changed(model.follower, {"situation": situation}))
+        context = context.update(follower=with_fields(model.follower, {"situation": situation}))
     elif wake_at is None or context.now < wake_at:
         return context if wake_at is None else context.wake_by(wake_at)
     return _step_follower(context, TimerFired())
@@ -60,8 +62,8 @@ def _plan_saving_hash(context: Context) -> Context:
     """
     model, view = context.model, context.model.comparison
     base = model.follower.base
-    agreed = view.last.agreed if len(view.last.agreeing) > 1 else None
-    if base is None or agreed is None or agreed == view.stored or not model.in_charge:
+    agreed = view.last_result.agreed if len(view.last_result.agreeing) > 1 else None
+    if base is None or agreed is None or agreed == view.stored_hash or not model.may_change_record:
         return context
     follows_base = base.cluster_id == view.cluster_id and agreed.revision > base.revision
     if not follows_base or model.follower.store_failure or model.under_way(SaveHash):
@@ -69,20 +71,20 @@ def _plan_saving_hash(context: Context) -> Context:
     return context.ask(SaveHash(backup=base.name, agreed=agreed))
 
 
-def take_hash_outcome(context: Context, command: Command) -> Context:
+def handle_save_hash_outcome(context: Context, command: Command) -> Context:
     """Remember that a hash was stored in the change log, if the command succeeded."""
     assert isinstance(command, SaveHash)
     if not isinstance(context.event, CommandDone):
         return context
-    return context.update(comparison=evolve(context.model.comparison, stored=command.agreed))
+    return context.update(comparison=evolve(context.model.comparison, stored_hash=command.agreed))
 
 
-def tell_follower(context: Context, _command: Command | None = None) -> Context:
+def forward_to_follower(context: Context, _command: Command | None = None) -> Context:
     """Pass the current event, the outcome of one of the follower's commands, to the follower."""
     if not context.model.follower.cluster_id:
         return context
     situation = _situation_for_follower(context.model, context.now)
-    context = context.update(follower=changed(context.model.follower, {"situation": situation}))
+    context = context.update(follower=with_fields(context.model.follower, {"situation": situation}))
     return _note_caught_up(_step_follower(context, context.event))
 
 
@@ -90,11 +92,15 @@ def _note_caught_up(context: Context) -> Context:
     """Remember the epoch and the cluster once the follower has caught up with a serving member."""
     model, follower = context.model, context.model.follower
     tail, member = follower.tail, follower.situation.member
-    if tail is None or member is None or not (follower.situation.serving and model.in_charge):
+    if (
+        tail is None
+        or member is None
+        or not (follower.situation.serving and model.may_change_record)
+    ):
         return context
     if follower.cluster_id != model.record.cluster_id or tail.last < member.revision:
         return context
-    return context.update(followed=(model.record.epoch, follower.cluster_id))
+    return context.update(follower_caught_up_in=(model.record.epoch, follower.cluster_id))
 
 
 def _step_follower(context: Context, event: Event) -> Context:
@@ -108,7 +114,7 @@ def _step_follower(context: Context, event: Event) -> Context:
         *(command for command in step.commands if not isinstance(command, RequestBackup))
     )
     if step.model.phase == "discarding":
-        context = context.update(followed=None)
+        context = context.update(follower_caught_up_in=None)
     if RequestBackup() in step.commands:
         return _step_follower(
             ask_for_backup(context, FOR_CHANGE_LOG), CommandDone(command=RequestBackup())
@@ -123,7 +129,7 @@ def _situation_for_follower(model: Model, now: float) -> Situation:
     view = model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
-        interval=model.settings.change_log,
+        interval=model.settings.change_log_interval,
         cluster_id=model.record.cluster_id,
         member=_member_to_watch(model, state.leader),
         serving=state.serving,
@@ -131,12 +137,12 @@ def _situation_for_follower(model: Model, now: float) -> Situation:
         suspect=suspect,
         base=None if suspect else next(newest_first, None),
         previous=None if suspect else next(newest_first, None),
-        backing_up=view.asked or view.run is not None or view.failures > 0,
-        closed_at=0 if model.record.closure is None else model.record.closure.closed_at,
+        backing_up=view.requested or view.run is not None or view.failures > 0,
+        closed_at=0 if model.record.closure is None else model.record.closure.closed_revision,
     )
 
 
-def _member_to_watch(model: Model, leader: str) -> Watched | None:
+def _member_to_watch(model: Model, leader: str) -> MemberToWatch | None:
     """Return the member whose changes the follower should watch, or None if no voter responds.
 
     Prefer a member that is not suspected of corruption.  Among those, prefer the leader, which has
@@ -144,22 +150,22 @@ def _member_to_watch(model: Model, leader: str) -> Watched | None:
     """
 
     def is_responding_voter(member: Member) -> bool:
-        view = model.view(member.name)
+        view = model.member_view(member.name)
         if view.latest is None or view.failing_since is not None or view.latest.learner:
             return False
-        return view.latest.cluster_id == model.record.cluster_id and not model.ended(member)
+        return view.latest.cluster_id == model.record.cluster_id and not model.has_exited(member)
 
     def preference(member: Member) -> tuple[bool, bool, int]:
-        return not suspected(model, member), member.id == leader, revision_of(model, member)
+        return not may_be_corrupt(model, member), member.id == leader, revision_of(model, member)
 
     intact = (member for member in model.record.members if not member.corrupt)
     best = max(filter(is_responding_voter, intact), key=preference, default=None)
     if best is None:
         return None
-    return Watched(name=best.name, revision=revision_of(model, best), **best.reached)
+    return MemberToWatch(name=best.name, revision=revision_of(model, best), **best.connection_args)
 
 
-def restorable(model: Model) -> tuple[Window, ...]:
+def restorable_windows(model: Model) -> tuple[Window, ...]:
     """Return the windows of time to which this framework's backups can restore, oldest first."""
     follower = model.follower
     return tuple(

@@ -12,12 +12,12 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import MISSING, Catalogue, is_newer, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
-from etcdmesos.backups.restorable import Fault, in_turn, lacks
-from etcdmesos.backups.source import NO_WHOLE
+from etcdmesos.backups.restorable import Fault, has_lost_segments, round_robin
+from etcdmesos.backups.source import BROKEN_BACKUP_REASON
 from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
-from etcdmesos.cluster.backups.member_choice import chosen, size_of
+from etcdmesos.cluster.backups.member_choice import estimated_snapshot_size, member_to_back_up
 from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups
@@ -60,8 +60,8 @@ def plan_checks(context: Context) -> Context:
     check = CheckRestorable(
         origin=origin_of(model.record.framework_id),
         newest=newest.name if newest else "",
-        older=tuple(in_turn(installation(model).with_logs[1:], model.checks.turn, 1)),
-        with_log=bool(model.settings.change_log),
+        older=tuple(round_robin(installation(model).with_logs[1:], model.checks.turn, 1)),
+        with_log=bool(model.settings.change_log_interval),
         public_keys=in_force(model).public_keys,
         stored=follower.run if follower.base == newest else None,
     )
@@ -78,7 +78,7 @@ def _must_wait(model: Model, now: float) -> bool:
     return bool(busy or opening or model.record.suspect_logs) or not assess(model, now).serving
 
 
-def take_restorable(context: Context) -> Context:
+def handle_restorable_checked(context: Context) -> Context:
     """Apply the result of a check, unless this scheduler has changed the target since it began."""
     event = event_of(context, RestorableChecked)
     check = context.ended
@@ -88,7 +88,7 @@ def take_restorable(context: Context) -> Context:
         return context
     context = _update_follower_logs(context, check, event)
     if evolve(event.catalogue, read_at=known_catalogue.read_at) != known_catalogue:
-        context = note_catalogue(context, event.catalogue)
+        context = apply_catalogue(context, event.catalogue)
     context = _update_checks(
         context, due_at=context.now + CHECK_INTERVAL_SECONDS, turn=model.checks.turn + 1, failures=0
     )
@@ -108,15 +108,22 @@ def _update_follower_logs(
     """Tell the change log's follower which segments the check found, and which are lost."""
     follower, base = context.model.follower, context.model.follower.base
     if any(follower.older.get(name, runs) != runs for name, runs in event.logs.items()):
-        follower = follower.without_older(follower.older)  # other folders may have changed, too
-    follower = follower.with_older(event.logs)
+        follower = follower.without_older_logs(
+            follower.older
+        )  # other folders may have changed, too
+    follower = follower.with_older_logs(event.logs)
     remains = event.logs.get(check.newest, ())
-    if base and base.name == check.newest and check.stored and lacks(remains, base, check.stored):
-        follower = follower.with_remains(check.stored, remains)
+    if (
+        base
+        and base.name == check.newest
+        and check.stored
+        and has_lost_segments(remains, base, check.stored)
+    ):
+        follower = follower.with_lost_segments(check.stored, remains)
     return context.update(follower=follower, follower_wakes_at=context.now)
 
 
-def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
+def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a catalogue that was read from the target, and report if it lacks the newest backup."""
     newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
@@ -125,20 +132,20 @@ def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
     context = with_catalogue(context, catalogue)
     context = context.update(record=with_protections(context.model.record, context.model))
     if missing_backups(context.model):
-        context = look_again_soon(context)
+        context = reread_catalogue_soon(context)
     newest_listed = next(base_backups(context.model), None)
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
         return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
-    problem = NO_WHOLE if expected in catalogue.broken else MISSING
+    problem = BROKEN_BACKUP_REASON if expected in catalogue.broken else MISSING
     return _report_fault(_update_checks(context, lost=expected), Fault(f"{expected} {problem}"))
 
 
-def look_again_soon(context: Context) -> Context:
+def reread_catalogue_soon(context: Context) -> Context:
     """Read the catalogue again soon, because the target's file system may be mounted by then."""
     view = context.model.backups
     return context.update(
-        backups=evolve(view, look_at=min(view.look_at, context.now + RETRY_SECONDS))
+        backups=evolve(view, next_list_at=min(view.next_list_at, context.now + RETRY_SECONDS))
     )
 
 
@@ -148,9 +155,9 @@ def _launch_fault(model: Model, now: float) -> Fault | None:
     blocker = newest and backup_blocker(model, newest.name, newest.size, newest.etcd_version)
     if blocker is None:
         return None
-    member = chosen(model, assess(model, now), now)
+    member = member_to_back_up(model, assess(model, now), now)
     backup_helps = member and not backup_blocker(
-        model, "", size_of(model, member), member.etcd_version
+        model, "", estimated_snapshot_size(model, member), member.etcd_version
     )
     return Fault(str(blocker), backup_helps=bool(backup_helps))
 
@@ -164,7 +171,7 @@ def _report_fault(context: Context, fault: Fault) -> Context:
     return context if repairs_exhausted else ask_for_backup(context, AFTER_FAILED_CHECK)
 
 
-def note_new_backup(context: Context) -> Context:
+def recheck_after_new_backup(context: Context) -> Context:
     """If a new backup replaces one with a fault, clear the fault and check both backups now."""
     view = context.model.checks
     if not view.fault:
@@ -174,7 +181,7 @@ def note_new_backup(context: Context) -> Context:
     )
 
 
-def take_check_failure(context: Context, _command: Command) -> Context:
+def handle_check_failure(context: Context, _command: Command) -> Context:
     """Count a check that could not be run, and retry soon.  It does not show that data is lost."""
     failures = context.model.checks.failures + 1
     failure = getattr(context.event, "reason", "")
@@ -183,7 +190,7 @@ def take_check_failure(context: Context, _command: Command) -> Context:
     )
 
 
-def check_trouble(model: Model) -> Reason | None:
+def backup_check_problem(model: Model) -> Reason | None:
     """Return a reason if the last check found a fault or checks keep failing, or else None."""
     view = model.checks
     if view.fault:

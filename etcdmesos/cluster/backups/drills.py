@@ -13,7 +13,7 @@ from etcdmesos.backups.manifest import Manifest, generation_in
 from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
-from etcdmesos.cluster.backups.member_choice import AVOIDED
+from etcdmesos.cluster.backups.member_choice import AVOID_MEMBER_SECONDS
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
 from etcdmesos.cluster.queries.copies import current_backups, drills, installation
 from etcdmesos.cluster.reason import Code, Reason
@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.backups import DrillView
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
 from etcdmesos.cluster.state.events import BackupDrilled, CommandDone
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
 FIRST_RETRY_SECONDS = 60.0
@@ -43,7 +43,7 @@ def plan_drills(context: Context) -> Context:
     due_at = max(view.again_at, _next_drill_at(model, settings.drill_interval, context.now))
     if context.now < due_at:
         return context.wake_by(due_at)
-    return context.ask(DrillBackup(manifest=backup, seconds=settings.limit_of(backup.size)))
+    return context.ask(DrillBackup(manifest=backup, seconds=settings.timeout_for_size(backup.size)))
 
 
 def _backup_to_drill(model: Model) -> Manifest | None:
@@ -71,7 +71,7 @@ def last_drill(model: Model) -> Drill | None:
     return installation(model).last_drill
 
 
-def take_drill(context: Context) -> Context:
+def handle_backup_drilled(context: Context) -> Context:
     """Apply the result of a drill, and request a new backup after the first failure in a row.
 
     If the backup itself was bad, another member is preferred for the next one.  If the change log
@@ -84,35 +84,35 @@ def take_drill(context: Context) -> Context:
     if backup is None or model.backups.catalogue is None:
         return context
     context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)
-    if drill.log_matches is False and model.in_charge:
+    if drill.log_matches is False and model.may_change_record:
         context = suspect_log_after(context, drill.backup)
     if drill.passed:
         first_failure = drill.log_failure and (previous is None or previous.flawless)
         return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
     view = context.model.backups
-    avoided = {**view.avoided, backup.member: context.now + AVOIDED}
-    context = context.update(backups=evolve(view, avoided=avoided))
+    avoided = {**view.avoided_until, backup.member: context.now + AVOID_MEMBER_SECONDS}
+    context = context.update(backups=evolve(view, avoided_until=avoided))
     first_failure = previous is None or previous.passed
     return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
 
 
-def take_drill_outcome(context: Context, command: Command) -> Context:
+def handle_drill_outcome(context: Context, command: Command) -> Context:
     """Remember that a drill's result was stored, or schedule a retry if a drill could not run."""
     view, backups = context.model.drills, context.model.backups
     if isinstance(command, SaveDrill):
         if not isinstance(context.event, CommandDone):
             return context
-        relist_now = evolve(backups, look_at=context.now)
+        relist_now = evolve(backups, next_list_at=context.now)
         return context.update(drills=evolve(view, saved=True), backups=relist_now)
     failures = view.failures + 1
-    retry_at = context.now + doubling(FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS, failures)
+    retry_at = context.now + exponential_backoff(FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS, failures)
     failure = getattr(context.event, "reason", "")
     return context.update(
         drills=evolve(view, failures=failures, failure=failure, again_at=retry_at)
     )
 
 
-def drill_trouble(model: Model) -> Reason | None:
+def drill_problem(model: Model) -> Reason | None:
     """Return a reason if the last drill failed or could not be run, or else None."""
     if (last := last_drill(model)) is not None and not last.passed:
         passed = installation(model).last_passed

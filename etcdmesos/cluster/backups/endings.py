@@ -14,7 +14,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.timelines import never_ended
-from etcdmesos.cluster.backups.schedule import plan_look
+from etcdmesos.cluster.backups.schedule import plan_catalogue_read
 from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.safety.origin import (
     awaits_flag,
@@ -36,25 +36,25 @@ MARK_TIMEOUT_SECONDS = 15.0
 """Uninstalling or forgetting a cluster waits at most this long for its marker to be stored."""
 
 
-def note_timelines(context: Context) -> Context:
+def find_unended_timelines(context: Context) -> Context:
     """Remember the newest backup of each timeline in the catalogue that never ended."""
     catalogue = event_of(context, e.CatalogueRead).catalogue
     unended = never_ended(catalogue, context.model.settings.framework_name)
     return _update_endings(context, unended=tuple(timeline.backups[0] for timeline in unended))
 
 
-def note_endings(context: Context) -> Context:
+def handle_endings_read(context: Context) -> Context:
     """Remember which earlier frameworks were uninstalled or forgotten, as the record store says."""
     return _update_endings(context, noted=event_of(context, e.EndingsRead).origins)
 
 
-def take_mark_outcome(context: Context, command: Command) -> Context:
+def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Context:
     """Remember that an uninstall marker was stored.  After a failure, the planners ask again."""
     assert isinstance(command, MarkUninstalled)
     if not isinstance(context.event, e.CommandDone):
         return context
-    context = context.update(backups=evolve(context.model.backups, look_at=context.now))
-    return _update_endings(context, marked=context.model.endings.marked | {command.origin})
+    context = context.update(backups=evolve(context.model.backups, next_list_at=context.now))
+    return _update_endings(context, marked=context.model.endings.marked_origins | {command.origin})
 
 
 def look_for_timelines(context: Context) -> Context:
@@ -65,12 +65,12 @@ def look_for_timelines(context: Context) -> Context:
         awaits(model.record, Origin.EMPTY) or awaits_flag(model)
     ):
         return context
-    if model.endings.looking_since is None:
-        context = _update_endings(context, looking_since=now)
+    if model.endings.reading_since is None:
+        context = _update_endings(context, reading_since=now)
     look_at = min(
-        view.look_at, now + (RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS)
+        view.next_list_at, now + (RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS)
     )
-    context = plan_look(context.update(backups=evolve(view, look_at=look_at)))
+    context = plan_catalogue_read(context.update(backups=evolve(view, next_list_at=look_at)))
     wait = wait_for_target(context.model, now)
     return context if wait is None or wait.until is None else context.wake_by(wait.until)
 
@@ -92,9 +92,9 @@ def end_own_timeline(context: Context) -> tuple[Context, bool]:
     model = context.model
     if model.settings.backups is None or not model.record.framework_id:
         return context, False
-    deadline = model.endings.mark_by or context.now + MARK_TIMEOUT_SECONDS
+    deadline = model.endings.marker_deadline or context.now + MARK_TIMEOUT_SECONDS
     context = _mark_uninstalled(
-        _update_endings(context, mark_by=deadline), origin_of(model.record.framework_id)
+        _update_endings(context, marker_deadline=deadline), origin_of(model.record.framework_id)
     )
     if context.model.under_way(MarkUninstalled) and context.now < deadline:
         return context.wake_by(deadline), True
@@ -103,7 +103,7 @@ def end_own_timeline(context: Context) -> tuple[Context, bool]:
 
 def _mark_uninstalled(context: Context, origin: str) -> Context:
     """Store the uninstall marker for `origin`, unless this scheduler has already stored it."""
-    marked = origin in context.model.endings.marked
+    marked = origin in context.model.endings.marked_origins
     return context if marked else context.ask(MarkUninstalled(origin=origin))
 
 

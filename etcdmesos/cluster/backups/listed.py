@@ -27,7 +27,7 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     drill = drill if drill and drill.backup in names else None
     if drill is not None:
         catalogue = evolve(catalogue, drills={**catalogue.drills, drill.backup: drill})
-    follower = model.follower.without_older(model.follower.older.keys() - names)
+    follower = model.follower.without_older_logs(model.follower.older.keys() - names)
     if follower.base is not None and follower.base.name not in names:
         follower = follower.without_base()
     return context.update(
@@ -39,13 +39,13 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     )
 
 
-def note_target(context: Context) -> Context:
+def save_target_notes(context: Context) -> Context:
     """Save the name of the newest backup, and the protections in force, in the record.
 
     Protections are the encryption keys, retention and reseed policy that outlast a failover.
     """
     model = context.model
-    if model.backups.catalogue is None or not model.in_charge:
+    if model.backups.catalogue is None or not model.may_change_record:
         return context
     record = with_protections(model.record, model)
     newest = newest_with_quorum(model)
@@ -56,7 +56,7 @@ def note_target(context: Context) -> Context:
 
 def with_backup(context: Context, manifest: Manifest) -> Context:
     """Add a backup that was just verified to the catalogue, and save it as the newest one."""
-    if context.model.in_charge and not manifest.survivor:
+    if context.model.may_change_record and not manifest.survivor:
         # It replaces a missing backup even if the clock gave it an earlier name.
         record = context.model.record
         record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)

@@ -37,7 +37,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         sha256=report.sha256,
         tool=settings.tool,
         survivor=run.survivor is not None,
-        leftover=run.of_leftover,
+        leftover=run.is_of_leftover,
         before_restore=run.before_restore,
         reason=_backup_purpose(model, run),
         restored_from=ancestor(record),
@@ -61,14 +61,16 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
         return _undo_purpose(model, reseed.point)
     if run.survivor or run.before_restore:
         return ""
-    restore = model.restore_prepared()
+    restore = model.pending_rollback()
     view = model.backups
-    requested_at, restore_point = (restore.saving_since, restore.point) if restore else (None, None)
+    requested_at, restore_point = (
+        (restore.undo_requested_at, restore.point) if restore else (None, None)
+    )
     if (
         restore_point is None
         or requested_at is None
-        or view.opened_at is None
-        or view.opened_at < requested_at
+        or view.upload_prepared_at is None
+        or view.upload_prepared_at < requested_at
     ):
         return run.reason or purpose.SCHEDULED
     return _undo_purpose(model, restore_point)

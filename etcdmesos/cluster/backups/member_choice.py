@@ -6,21 +6,21 @@ be corrupt.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.corruption.comparing import suspected
+from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import defragmenting, is_loading
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.queries.revisions import published, revision_of
+from etcdmesos.cluster.queries.revisions import newest_visible_revision, revision_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
-AVOIDED = 86400.0
+AVOID_MEMBER_SECONDS = 86400.0
 """Other members are preferred for this many seconds after a member's backup has failed.  Its agent
 may be the only one that cannot reach the target, or that lacks disk space."""
 
 
-def chosen(model: Model, state: Assessment, now: float) -> Member | None:
+def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | None:
     """Return the best member to take a backup from, or None if no member is fit now.
 
     It must be a healthy voter that has every write that clients may have seen.  Prefer one whose
@@ -36,14 +36,14 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         if member.name in state.agreeing
         and member.outside is None  # external members have no executor
         and member.id not in corrupt_ids
-        and not suspected(model, member)
+        and not may_be_corrupt(model, member)
         and not defragmenting(model, member)
         and not is_loading(model, member)  # its executor has yet to see it serve
         and revision_of(model, member) >= minimum_revision(model, state)
     ]
 
     def preference(member: Member) -> tuple[float, bool, int]:
-        avoided_until = max(now, model.backups.avoided.get(member.name, now))
+        avoided_until = max(now, model.backups.avoided_until.get(member.name, now))
         return -avoided_until, member.id != state.leader, revision_of(model, member)
 
     return max(candidates, key=preference, default=None)
@@ -55,7 +55,7 @@ def minimum_revision(model: Model, state: Assessment) -> int:
     A corrupt member may have reported a revision that the cluster never had.  So if all other
     voters serve and are below that revision, their newest one is enough.
     """
-    floor = published(model)
+    floor = newest_visible_revision(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
     compared = model.comparison.cluster_id == model.record.cluster_id
     if compared and all(member.name in state.agreeing for member in intact):
@@ -63,7 +63,7 @@ def minimum_revision(model: Model, state: Assessment) -> int:
     return floor
 
 
-def size_of(model: Model, member: Member) -> int:
+def estimated_snapshot_size(model: Model, member: Member) -> int:
     """Return the approximate size of the member's snapshot in bytes, or 0 if it is not known."""
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     return 0 if latest is None else latest.db_size

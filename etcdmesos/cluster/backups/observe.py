@@ -5,10 +5,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_of
-from etcdmesos.cluster.backups.checks import look_again_soon, note_catalogue, note_new_backup
+from etcdmesos.cluster.backups.checks import (
+    apply_catalogue,
+    recheck_after_new_backup,
+    reread_catalogue_soon,
+)
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
-from etcdmesos.cluster.backups.schedule import awaits_undo, fail, with_run
-from etcdmesos.cluster.leftovers.upload import note_upload
+from etcdmesos.cluster.backups.schedule import awaits_undo, fail_backup, with_run
+from etcdmesos.cluster.leftovers.upload import save_leftover_upload
 from etcdmesos.cluster.queries.copies import base_backups
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups
@@ -25,7 +29,7 @@ from etcdmesos.statemachine.context import event_of
 # The target
 
 
-def take_catalogue(context: Context) -> Context:
+def handle_catalogue_read(context: Context) -> Context:
     """Apply a catalogue that was read from the target, and work out when the next backup is due.
 
     The due time stays as it is after a failed backup, during a backup, and if the newest is lost.
@@ -36,8 +40,8 @@ def take_catalogue(context: Context) -> Context:
     catalogue = event_of(context, e.CatalogueRead).catalogue
     view = context.model.backups
     if _hides_needed_backups(context, catalogue):
-        return look_again_soon(context)
-    context = note_catalogue(context, catalogue)
+        return reread_catalogue_soon(context)
+    context = apply_catalogue(context, catalogue)
     due_at = view.due_at
     if not view.failures and view.run is None and not context.model.checks.lost:
         due_at = _next_backup_at(context, settings, catalogue)
@@ -74,13 +78,13 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
     return context.now + max(0.0, settings.interval * (1 - jitter_share) - age)
 
 
-def take_upload_target(context: Context) -> Context:
+def handle_upload_prepared(context: Context) -> Context:
     """Start the sending stage once the target is ready, or abandon an upload that is not needed."""
     event = event_of(context, e.UploadPrepared)
     run = context.model.backups.run
     if run is None or run.stage is not BackupStage.OPENING:
         return context.emit(c.AbandonBackup(name=event.name, way=event.way))
-    view = evolve(context.model.backups, opened_at=context.now)
+    view = evolve(context.model.backups, upload_prepared_at=context.now)
     return with_run(
         context.update(backups=view),
         evolve(
@@ -88,14 +92,14 @@ def take_upload_target(context: Context) -> Context:
             stage=BackupStage.SENDING,
             name=event.name,
             taken_at=event.taken_at,
-            way=event.way,
-            order_at=context.now,
-            heard_at=context.now,
+            upload_target=event.way,
+            send_command_at=context.now,
+            last_activity_at=context.now,
         ),
     )
 
 
-def take_verified(context: Context) -> Context:
+def handle_backup_verified(context: Context) -> Context:
     """Count a backup as complete, and schedule the next one.
 
     The catalogue is read again, after which old backups may be deleted.
@@ -105,36 +109,38 @@ def take_verified(context: Context) -> Context:
     view = context.model.backups
     is_current_run = _run_has_name(view.run, manifest.name)
     if is_current_run and awaits_undo(context.model):
-        context = context.update(reseeding=evolve(context.model.reseeding, uploaded=manifest.name))
+        context = context.update(
+            reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
+        )
         view = evolve(view, due_at=context.now)  # also if the rollback is abandoned
     if manifest.leftover:
-        view = evolve(view, run=None if is_current_run else view.run, look_at=context.now)
-        return note_upload(context.update(backups=view), manifest.member, manifest.name)
+        view = evolve(view, run=None if is_current_run else view.run, next_list_at=context.now)
+        return save_leftover_upload(context.update(backups=view), manifest.member, manifest.name)
     fulfilled = view.run.requests if view.run and is_current_run else frozenset()
     completed = evolve(
         view,
         run=None if is_current_run else view.run,
-        last_begun=view.opened_at if is_current_run else None,
-        last_ended=context.now,
+        last_started_at=view.upload_prepared_at if is_current_run else None,
+        last_completed_at=context.now,
         failures=0,
         failure="",
         last=manifest,
         requests=view.requests - fulfilled,
-        before_restore=view.before_restore and (view.asked or not manifest.before_restore),
-        reason=view.reason if view.asked else "",
-        taken=view.taken + 1,
-        look_at=context.now,
+        before_restore=view.before_restore and (view.requested or not manifest.before_restore),
+        reason=view.reason if view.requested else "",
+        completed_count=view.completed_count + 1,
+        next_list_at=context.now,
     )
     settings = context.model.settings.backups
     due_at = context.now + settings.interval if settings else view.due_at
     if manifest.survivor:
         due_at = context.now  # the new cluster has no backup of its own yet
     else:
-        context = note_new_backup(context)
+        context = recheck_after_new_backup(context)
     return context.update(backups=evolve(completed, due_at=due_at))
 
 
-def take_backup_outcome(context: Context, command: c.Command) -> Context:
+def handle_backup_outcome(context: Context, command: c.Command) -> Context:
     """Handle a failed command to the backup target, or the outcome of deleting a backup."""
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None:
@@ -144,18 +150,20 @@ def take_backup_outcome(context: Context, command: c.Command) -> Context:
     match command:
         case c.ReadCatalogue():
             # No backup starts before the first successful read, so count that as a failed backup.
-            after_failure = evolve(view, look_at=context.now + settings.again_first)
+            after_failure = evolve(view, next_list_at=context.now + settings.again_first)
             if view.catalogue is None:
                 after_failure = evolve(after_failure, failures=view.failures + 1, failure=reason)
             return context.update(backups=after_failure)
         case c.PrepareUpload() if view.run is not None and view.run.stage is BackupStage.OPENING:
-            return fail(context, reason)
+            return fail_backup(context, reason)
         case c.VerifyBackup(manifest=manifest) if _run_has_name(view.run, manifest.name):
-            return fail(context, reason)
+            return fail_backup(context, reason)
         case c.DeleteBackup():
             after_deletion = evolve(
                 view,
-                tidying=view.tidying if done else reason,  # keep an earlier deletion's failure
+                deletion_failure=view.deletion_failure
+                if done
+                else reason,  # keep an earlier deletion's failure
             )
             context = context.update(backups=after_deletion)
             return without_backup(context, command.name) if done else context
@@ -170,7 +178,7 @@ def _run_has_name(run: BackupRun | None, name: str) -> bool:
 # Executors
 
 
-def take_backup_report(context: Context) -> Context:
+def handle_backup_report(context: Context) -> Context:
     """Apply an executor's report about the backup in progress, and ignore other messages."""
     event = event_of(context, e.ExecutorSaid)
     run = context.model.backups.run
@@ -183,7 +191,7 @@ def take_backup_report(context: Context) -> Context:
     if not isinstance(report, BackupReport) or report.task_id != run.task_id:
         return context
     if report.epoch > context.model.record.epoch:
-        return fail(
+        return fail_backup(
             context, f"{run.member} is controlled by a newer scheduler (epoch {report.epoch})"
         )
     if report.name != run.name or _is_older(report, run.report):
@@ -191,7 +199,9 @@ def take_backup_report(context: Context) -> Context:
     settings = context.model.settings.backups
     assert settings is not None
     resend_at = context.now + 2 * settings.order_again
-    return with_run(context, evolve(run, report=report, heard_at=context.now, order_at=resend_at))
+    return with_run(
+        context, evolve(run, report=report, last_activity_at=context.now, send_command_at=resend_at)
+    )
 
 
 def _is_older(report: BackupReport, previous: BackupReport | None) -> bool:

@@ -14,11 +14,20 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of
-from etcdmesos.cluster.backups.listed import note_target
+from etcdmesos.cluster.backups.listed import save_target_notes
 from etcdmesos.cluster.backups.manifest import manifest_of
-from etcdmesos.cluster.backups.member_choice import AVOIDED, chosen, minimum_revision, size_of
-from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
-from etcdmesos.cluster.leftovers.upload import note_failed_upload
+from etcdmesos.cluster.backups.member_choice import (
+    AVOID_MEMBER_SECONDS,
+    estimated_snapshot_size,
+    member_to_back_up,
+    minimum_revision,
+)
+from etcdmesos.cluster.corruption.comparing import (
+    agreed_hash_since,
+    may_be_corrupt,
+    wait_for_comparison,
+)
+from etcdmesos.cluster.leftovers.upload import retry_leftover_upload_later
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.reason import Code, Reason
@@ -33,17 +42,17 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.tasks.messages import message
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.cluster.tasks.messages import executor_message
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.users import Users
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Sending
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 USERS_TIMEOUT_SECONDS = 2.0
 """A backup waits this long for the change log's follower to read etcd's users.  If the manifest
 lacks them, a change of the users during the backup goes unnoticed."""
-NAMES_APART = 1.0
+MIN_BACKUP_GAP_SECONDS = 1.0
 """Backups start at least this many seconds apart.  Their names contain the time to the second, and
 must differ."""
 
@@ -54,14 +63,14 @@ def plan_backups(context: Context) -> Context:
     if settings is None:
         return context
     if (run := context.model.backups.run) is not None and run.is_undo:
-        context = fail(context, "the rollback has ended")
-    context = _plan_cancel_message(plan_look(context))
+        context = fail_backup(context, "the rollback has ended")
+    context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
         return _plan_run(context, settings)
     return _plan_next_backup(context, settings)
 
 
-def look_at_backups(context: Context) -> Context:
+def plan_catalogue_only(context: Context) -> Context:
     """Keep the catalogue current in a phase that takes no backups and deletes none.
 
     A backup in progress fails, unless it is the undo backup that a rollback waits for.
@@ -72,19 +81,19 @@ def look_at_backups(context: Context) -> Context:
     if awaits_undo(context.model):
         context = _plan_run(context, settings)
     elif context.model.backups.run is not None:
-        context = fail(context, "every member is gone")
-    return plan_look(context)
+        context = fail_backup(context, "every member is gone")
+    return plan_catalogue_read(context)
 
 
-def plan_look(context: Context) -> Context:
+def plan_catalogue_read(context: Context) -> Context:
     """Read the catalogue, the list of the backups at the target, when that is due."""
-    context = note_target(context)
+    context = save_target_notes(context)
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None or context.model.under_way(ReadCatalogue):
         return context
-    if context.now < view.look_at:
-        return context.wake_by(view.look_at)
-    view = evolve(view, look_at=context.now + settings.look_again)
+    if context.now < view.next_list_at:
+        return context.wake_by(view.next_list_at)
+    view = evolve(view, next_list_at=context.now + settings.look_again)
     return context.update(backups=view).ask(ReadCatalogue())
 
 
@@ -94,15 +103,15 @@ def _plan_cancel_message(context: Context) -> Context:
     The message is sent only once, because the executor also gives up by itself.
     """
     model = context.model
-    if model.backups.called_off is None:
+    if model.backups.pending_cancel is None:
         return context
-    task_id, name = model.backups.called_off
-    context = context.update(backups=evolve(model.backups, called_off=None))
-    member = model.record.holder(task_id)
+    task_id, name = model.backups.pending_cancel
+    context = context.update(backups=evolve(model.backups, pending_cancel=None))
+    member = model.record.member_or_leftover_of_task(task_id)
     if member is None or model.known_dead(task_id):
         return context
     command = orders.CancelBackup(task_id=task_id, epoch=model.record.epoch, name=name)
-    return context.emit(message(member, command))
+    return context.emit(executor_message(member, command))
 
 
 # Starting a backup
@@ -117,41 +126,51 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     model, view = context.model, context.model.backups
     if view.catalogue is None:
         return context
-    if model.phase == "closed" and not (view.asked or view.failures):
+    if model.phase == "closed" and not (view.requested or view.failures):
         return _set_waiting_since(context, None)  # nothing changes, and no old backup is deleted
-    if view.survivor is None and not view.asked and context.now < view.due_at:
+    if view.survivor is None and not view.requested and context.now < view.due_at:
         return _set_waiting_since(context, None).wake_by(view.due_at)
-    if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
-        return context.wake_by(view.opened_at + NAMES_APART)
+    if (
+        view.upload_prepared_at is not None
+        and context.now < view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
+    ):
+        return context.wake_by(view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS)
     if view.survivor is not None:
-        return begin_backup(context, view.survivor, settings)
-    if view.refused_at is not None and (model.progress.made_at or 0.0) <= view.refused_at:
+        return start_survivor_backup(context, view.survivor, settings)
+    if (
+        view.token_refused_at is not None
+        and (model.write_probe.committed_at or 0.0) <= view.token_refused_at
+    ):
         return context  # the next successful write brings a valid token
-    member = chosen(model, assess(model, context.now), context.now)
+    member = member_to_back_up(model, assess(model, context.now), context.now)
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
     since = context.now if view.wanted_since is None else view.wanted_since
     context, must_wait = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
-    if model.settings.change_log and _known_users(model) is None and context.now < users_deadline:
+    if (
+        model.settings.change_log_interval
+        and _known_users(model) is None
+        and context.now < users_deadline
+    ):
         context = context.wake_by(users_deadline)
         must_wait = True
     if must_wait:
         return _set_waiting_since(context, since)
-    size = size_of(model, member)
+    size = estimated_snapshot_size(model, member)
     run = BackupRun(
         member=member.name,
         task_id=member.tasks[-1].id,
-        floor=minimum_revision(model, assess(model, context.now)),
-        ends_at=context.now + settings.limit_of(size),
-        second=view.refused_at is not None,
-        data_hash=agreed_since(model, member, since),
+        min_revision=minimum_revision(model, assess(model, context.now)),
+        deadline=context.now + settings.timeout_for_size(size),
+        is_token_retry=view.token_refused_at is not None,
+        data_hash=agreed_hash_since(model, member, since),
         users=_known_users(model),
         requests=view.requests,
         reason=view.reason,
         before_restore=view.before_restore,
     )
-    started = evolve(view, asked=False, refused_at=None, wanted_since=None)
+    started = evolve(view, requested=False, token_refused_at=None, wanted_since=None)
     return _prepare_upload(context.update(backups=started), run, size)
 
 
@@ -169,15 +188,17 @@ def _set_waiting_since(context: Context, since: float | None) -> Context:
     return context if same else context.update(backups=evolve(view, wanted_since=since))
 
 
-def begin_backup(context: Context, survivor: Survivor, settings: BackupSettings) -> Context:
+def start_survivor_backup(
+    context: Context, survivor: Survivor, settings: BackupSettings
+) -> Context:
     """Start to upload a survivor's snapshot.  It is a file, so the cluster need not serve."""
     context = context.update(backups=evolve(context.model.backups, survivor=None))
     run = BackupRun(
         member=survivor.member,
         task_id=survivor.task_id,
-        floor=survivor.kept.revision,
+        min_revision=survivor.kept.revision,
         survivor=survivor,
-        ends_at=context.now + settings.limit_of(survivor.size),
+        deadline=context.now + settings.timeout_for_size(survivor.size),
     )
     return _prepare_upload(context, run, survivor.size)
 
@@ -186,17 +207,17 @@ def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
     """Make `run` the backup in progress, and ask the target to prepare for `size` bytes."""
     record = context.model.record
     members = (*record.members, *(leftover.member for leftover in record.leftovers))
-    in_image = any(member.given.get("image") for member in members)
+    in_image = any(member.launch_config.get("image") for member in members)
     command = PrepareUpload(
         origin=origin_of(record.framework_id),
         generation=run.survivor.generation if run.survivor else record.generation,
         epoch=record.epoch,
         size=size,
-        seconds=run.ends_at - context.now,
+        seconds=run.deadline - context.now,
         forwarded=in_image or bool(context.model.settings.container_image),
         public_keys=in_force(context.model).public_keys,
     )
-    return with_run(context, run).wake_by(run.ends_at).emit(command)
+    return with_run(context, run).wake_by(run.deadline).emit(command)
 
 
 # The backup in progress
@@ -206,26 +227,26 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
     """Take the next step of the backup in progress, or fail it after an error or a timeout."""
     run = context.model.backups.run
     assert run is not None
-    if context.now >= run.ends_at:
-        return fail(context, "it timed out")
-    context = context.wake_by(run.ends_at)
+    if context.now >= run.deadline:
+        return fail_backup(context, "it timed out")
+    context = context.wake_by(run.deadline)
     if run.stage is BackupStage.COMPARING:
         return _verify(context, run, settings)
     if run.stage is not BackupStage.SENDING:
         return context  # wait for the target's reply, which has its own timeout
-    member = context.model.record.holder(run.task_id)
+    member = context.model.record.member_or_leftover_of_task(run.task_id)
     if member is None or context.model.known_dead(run.task_id):
-        return fail(context, f"{run.member} has exited")
+        return fail_backup(context, f"{run.member} has exited")
     report = run.report
     if report is not None and report.sending is Sending.FAILED:
-        if lacks_access(report.reason) and not (run.second or run.of_leftover):
+        if is_access_denied(report.reason) and not (run.is_token_retry or run.is_of_leftover):
             return _retry_with_new_token(context, run)
-        return fail(context, f"{run.member}: {report.reason}")
+        return fail_backup(context, f"{run.member}: {report.reason}")
     if report is not None and report.sending is Sending.SENT:
         return _finish_sending(context, member, run, settings)
-    if context.now >= run.heard_at + settings.silence:
-        return fail(context, f"{run.member}'s executor does not answer")
-    context = context.wake_by(run.heard_at + settings.silence)
+    if context.now >= run.last_activity_at + settings.silence:
+        return fail_backup(context, f"{run.member}'s executor does not answer")
+    context = context.wake_by(run.last_activity_at + settings.silence)
     return _send_backup_command(context, member, run, settings)
 
 
@@ -236,23 +257,23 @@ def _send_backup_command(
 
     Messages can be lost, so the command is repeated when no report has arrived for a while.
     """
-    if context.now < run.order_at:
-        return context.wake_by(run.order_at)
-    assert run.way is not None
+    if context.now < run.send_command_at:
+        return context.wake_by(run.send_command_at)
+    assert run.upload_target is not None
     resend_at = context.now + settings.order_again
     arguments: dict[str, Any] = {
         "task_id": run.task_id,
         "epoch": context.model.record.epoch,
         "name": run.name,
-        "way": run.way,
-        "seconds": run.ends_at - context.now,
+        "way": run.upload_target,
+        "seconds": run.deadline - context.now,
         "idle_seconds": settings.idle,
-        "user_token": context.model.progress.user_token,
+        "user_token": context.model.write_probe.user_token,
     }
     kept = run.survivor.kept if run.survivor else None
     command = orders.BackupKept(**arguments, kept=kept) if kept else orders.Backup(**arguments)
-    context = with_run(context, evolve(run, order_at=resend_at)).wake_by(resend_at)
-    return context.emit(message(member, command))
+    context = with_run(context, evolve(run, send_command_at=resend_at)).wake_by(resend_at)
+    return context.emit(executor_message(member, command))
 
 
 def _finish_sending(
@@ -264,15 +285,19 @@ def _finish_sending(
     """
     model, report = context.model, run.report
     assert report is not None
-    if report.revision < run.floor:
-        return fail(
+    if report.revision < run.min_revision:
+        return fail_backup(
             context,
-            f"{run.member} is behind: it has revision {report.revision}, and {run.floor} is needed",
+            f"{run.member} is behind: it has revision {report.revision}, and {run.min_revision} is needed",
         )
     manifest = manifest_of(model, member, run, settings)
-    ends_at = context.now + settings.limit_of(report.size)
+    ends_at = context.now + settings.timeout_for_size(report.size)
     run = evolve(
-        run, stage=BackupStage.COMPARING, manifest=manifest, heard_at=context.now, ends_at=ends_at
+        run,
+        stage=BackupStage.COMPARING,
+        manifest=manifest,
+        last_activity_at=context.now,
+        deadline=ends_at,
     )
     return _verify(with_run(context, run), run, settings)
 
@@ -285,18 +310,20 @@ def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Conte
     """
     assert run.manifest is not None
     assert run.report is not None
-    assert run.way is not None
+    assert run.upload_target is not None
     if run.survivor is None:
-        context, must_wait = wait_for_comparison(context, run.heard_at)
+        context, must_wait = wait_for_comparison(context, run.last_activity_at)
         if must_wait:
             return context
-        member = context.model.record.holder(run.task_id)
-        if member is not None and suspected(context.model, member):
-            return fail(context, str(Reason(Code.MEMBER_CORRUPT, member=run.member)))
-    seconds = settings.limit_of(run.manifest.size)
-    verify = VerifyBackup(manifest=run.manifest, way=run.way, tags=run.report.tags, seconds=seconds)
-    verifying = evolve(run, stage=BackupStage.COUNTING, ends_at=context.now + seconds)
-    return with_run(context, verifying).wake_by(verifying.ends_at).emit(verify)
+        member = context.model.record.member_or_leftover_of_task(run.task_id)
+        if member is not None and may_be_corrupt(context.model, member):
+            return fail_backup(context, str(Reason(Code.MEMBER_CORRUPT, member=run.member)))
+    seconds = settings.timeout_for_size(run.manifest.size)
+    verify = VerifyBackup(
+        manifest=run.manifest, way=run.upload_target, tags=run.report.tags, seconds=seconds
+    )
+    verifying = evolve(run, stage=BackupStage.COUNTING, deadline=context.now + seconds)
+    return with_run(context, verifying).wake_by(verifying.deadline).emit(verify)
 
 
 def _retry_with_new_token(context: Context, run: BackupRun) -> Context:
@@ -305,24 +332,24 @@ def _retry_with_new_token(context: Context, run: BackupRun) -> Context:
     Authentication may have been enabled, or a password changed.  The member may also have joined or
     restarted since the last login.
     """
-    retrying = evolve(context.model.backups, run=None, asked=True, refused_at=context.now)
+    retrying = evolve(context.model.backups, run=None, requested=True, token_refused_at=context.now)
     context = _abandon_upload(context.update(backups=retrying), run)
-    member = context.model.record.owner(run.task_id)
+    member = context.model.record.member_of_task(run.task_id)
     if member is None:
         return context
     # A test write through this member returns a token that the member accepts.
-    return context.ask(ProbeProgress(member=member.name, **member.reached))
+    return context.ask(ProbeProgress(member=member.name, **member.connection_args))
 
 
-def trouble(model: Model) -> Reason | None:
+def backup_problem(model: Model) -> Reason | None:
     """Return a reason if the last backup or the deletion of an old one failed, or else None."""
     view = model.backups
     if model.settings.backups is None:
         return None
     if view.failures:
         return Reason(Code.BACKUP_FAILED, failures=view.failures, said=view.failure)
-    if view.tidying:
-        return Reason(Code.OLD_BACKUPS_KEPT, said=view.tidying)
+    if view.deletion_failure:
+        return Reason(Code.OLD_BACKUPS_KEPT, said=view.deletion_failure)
     return None
 
 
@@ -331,7 +358,7 @@ def with_run(context: Context, run: BackupRun) -> Context:
     return context.update(backups=evolve(context.model.backups, run=run))
 
 
-def fail(context: Context, reason: str) -> Context:
+def fail_backup(context: Context, reason: str) -> Context:
     """Fail the backup in progress, delete its partial upload, and schedule a retry.
 
     The upload of a leftover or of an undo backup is not retried here, and does not count as a
@@ -341,23 +368,25 @@ def fail(context: Context, reason: str) -> Context:
     assert settings is not None
     run = view.run
     if awaits_undo(context.model):
-        context = context.update(reseeding=evolve(context.model.reseeding, upload_failure=reason))
-    if run is not None and (run.of_leftover or run.is_undo):
-        context = note_failed_upload(context, run.task_id, reason)
+        context = context.update(
+            reseed_view=evolve(context.model.reseed_view, upload_failure=reason)
+        )
+    if run is not None and (run.is_of_leftover or run.is_undo):
+        context = retry_leftover_upload_later(context, run.task_id, reason)
         return _abandon_upload(context.update(backups=evolve(view, run=None)), run)
     failures = view.failures + 1
-    retry_at = context.now + doubling(settings.again_first, settings.interval, failures)
+    retry_at = context.now + exponential_backoff(settings.again_first, settings.interval, failures)
     failed = evolve(
         view,
         run=None,
         failures=failures,
-        failed=view.failed + 1,
+        failed_count=view.failed_count + 1,
         failure=reason,
         requests=view.requests - run.requests if run else view.requests,
         due_at=retry_at,
-        avoided=view.avoided
-        if run is None or run.way is None
-        else {**view.avoided, run.member: context.now + AVOIDED},
+        avoided_until=view.avoided_until
+        if run is None or run.upload_target is None
+        else {**view.avoided_until, run.member: context.now + AVOID_MEMBER_SECONDS},
     )
     context = context.update(backups=failed).wake_by(retry_at)
     return context if run is None else _abandon_upload(context, run)
@@ -365,10 +394,12 @@ def fail(context: Context, reason: str) -> Context:
 
 def _abandon_upload(context: Context, run: BackupRun) -> Context:
     """Delete the partial upload of a failed backup, and queue the cancellation for its executor."""
-    if run.way is None:
+    if run.upload_target is None:
         return context
-    cancelled = evolve(context.model.backups, called_off=(run.task_id, run.name))
-    return context.update(backups=cancelled).emit(AbandonBackup(name=run.name, way=run.way))
+    cancelled = evolve(context.model.backups, pending_cancel=(run.task_id, run.name))
+    return context.update(backups=cancelled).emit(
+        AbandonBackup(name=run.name, way=run.upload_target)
+    )
 
 
 def awaits_undo(model: Model) -> bool:

@@ -34,13 +34,13 @@ def _unlisted(own_backups: Installation, older: Mapping[str, object], base: str)
     return tuple(name for name in own_backups.with_logs if name not in older and name != base)
 
 
-def plan_survey(context: Context) -> Context:
+def plan_log_listing(context: Context) -> Context:
     """List the next batch of log folders, if the cluster serves.
 
     This waits until the change log's follower has opened the newest backup's folder.
     """
     model, follower = context.model, context.model.follower
-    if not model.settings.change_log or not (unlisted := unlisted_logs(model)):
+    if not model.settings.change_log_interval or not (unlisted := unlisted_logs(model)):
         return context
     if follower.base != follower.situation.base or model.record.suspect_logs:
         return context
@@ -52,16 +52,16 @@ def plan_survey(context: Context) -> Context:
     return context.ask(ListLogs(backups=unlisted[:FOLDERS_PER_BATCH]))
 
 
-def take_logs(context: Context) -> Context:
+def handle_logs_listed(context: Context) -> Context:
     """Remember the listed segments, unless the target has changed since the listing began."""
     if not context.model.checks.outdated:
         logs = event_of(context, LogsListed).logs
-        context = context.update(follower=context.model.follower.with_older(logs))
+        context = context.update(follower=context.model.follower.with_older_logs(logs))
     return context.update(
         checks=evolve(context.model.checks, list_at=context.now + BATCH_PAUSE_SECONDS)
     )
 
 
-def take_survey_failure(context: Context, _command: Command) -> Context:
+def handle_log_listing_failure(context: Context, _command: Command) -> Context:
     """Schedule a retry after log folders could not be listed."""
     return context.update(checks=evolve(context.model.checks, list_at=context.now + RETRY_SECONDS))

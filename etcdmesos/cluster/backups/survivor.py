@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.schedule import NAMES_APART, begin_backup
+from etcdmesos.cluster.backups.schedule import MIN_BACKUP_GAP_SECONDS, start_survivor_backup
 from etcdmesos.cluster.state.backups import Survivor
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol.orders import Kept, SavedSnapshot
 
 
-def send_survivor(context: Context, member: Member, snapshot: SavedSnapshot, term: int) -> Context:
+def queue_survivor_backup(
+    context: Context, member: Member, snapshot: SavedSnapshot, term: int
+) -> Context:
     """Queue the snapshot that a reseed starts from as the next backup.
 
     Nothing waits for the upload.  The file stays, and the new cluster is backed up at once anyway.
@@ -28,7 +30,7 @@ def send_survivor(context: Context, member: Member, snapshot: SavedSnapshot, ter
     )
 
 
-def send_undo(
+def start_undo_backup(
     context: Context, member: Member, snapshot: SavedSnapshot, term: int, *, committed: bool
 ) -> Context:
     """Start to upload the snapshot of a member that was stopped for a rollback."""
@@ -36,12 +38,15 @@ def send_undo(
     view = model.backups
     if model.settings.backups is None or view.run is not None:
         return context
-    if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
-        return context.wake_by(view.opened_at + NAMES_APART)
+    if (
+        view.upload_prepared_at is not None
+        and context.now < view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS
+    ):
+        return context.wake_by(view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS)
     stopped = evolve(
         _describe_survivor(model, member, snapshot, term), leftover=not committed, undo=True
     )
-    return begin_backup(context, stopped, model.settings.backups)
+    return start_survivor_backup(context, stopped, model.settings.backups)
 
 
 def _describe_survivor(

@@ -11,18 +11,20 @@ from itertools import groupby
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.restore import CompletedRestore
 from etcdmesos.units import iso
 
 
-def earlier_restore(restores: Sequence[Restored], name: str, revision: int) -> Restored | None:
+def earlier_restore(
+    restores: Sequence[CompletedRestore], name: str, revision: int
+) -> CompletedRestore | None:
     """Return the first of the latest consecutive restores of this data, or None.
 
     Only restores over a running cluster count.  An empty `name` matches any backup.  A `revision`
     of 0 means the snapshot without its change log.
     """
 
-    def restored_same_data(restore: Restored) -> bool:
+    def restored_same_data(restore: CompletedRestore) -> bool:
         same_moment = (
             restore.revision == revision if revision else not restore.details.point_in_time
         )
@@ -34,7 +36,9 @@ def earlier_restore(restores: Sequence[Restored], name: str, revision: int) -> R
     return series_starts[-1] if series_starts else None
 
 
-def repeat_warning(restores: Sequence[Restored], source: Source, backup: Manifest | None) -> str:
+def repeat_warning(
+    restores: Sequence[CompletedRestore], source: Source, backup: Manifest | None
+) -> str:
     """Return a warning if restoring `source` is known to repeat an earlier restore, or else ""."""
     if source.at is not None and not source.at.revision:
         return ""  # only the target knows the revision at that time
@@ -43,13 +47,13 @@ def repeat_warning(restores: Sequence[Restored], source: Source, backup: Manifes
     return f"warning: {_describe_repeat(first)}" if first else ""
 
 
-def repeat_note(restores: Sequence[Restored], restore: Restored) -> str:
+def repeat_note(restores: Sequence[CompletedRestore], restore: CompletedRestore) -> str:
     """Return a note to append to the description of `restore` if it was a repeat, or else ""."""
     first = earlier_restore(restores[: restores.index(restore)], restore.source, restore.revision)
     return f"  Note: {_describe_repeat(first)}." if first else ""
 
 
-def _describe_repeat(first: Restored) -> str:
+def _describe_repeat(first: CompletedRestore) -> str:
     return (
         f"this backup was already restored at {iso(first.at)}; the data from before that restore "
         f"is in undo backup {first.before}"

@@ -11,7 +11,7 @@ from etcdmesos.statemachine.context import event_of
 
 
 @frozen(kw_only=True)
-class CloseOrdered(Decision):
+class CloseAccepted(Decision):
     """The scheduler has accepted the operator's request to close the cluster."""
 
 
@@ -43,7 +43,7 @@ class MarkOutdated(Decision):
 
 
 @frozen(kw_only=True)
-class ReopenOrdered(Decision):
+class ReopenAccepted(Decision):
     """The scheduler has accepted the operator's request to reopen the cluster."""
 
 
@@ -78,7 +78,7 @@ def record_revision(context: Context) -> Context:
 
 def reset_absence_timers(context: Context) -> Context:
     """Give members that failed while the cluster was closed their full timeout from now on."""
-    return context.update(apart_since={})
+    return context.update(disconnected_since={})
 
 
 CLOSURE: Machine[Context] = Machine(

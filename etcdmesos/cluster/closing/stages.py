@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.change_log.controller import marked, unmarked, why_backup
+from etcdmesos.change_log.controller import closed_mark_removed, is_marked_closed, new_backup_reason
 from etcdmesos.cluster.closing import decisions
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.alarms import CORRUPT
@@ -23,9 +23,9 @@ from etcdmesos.cluster.state.commands import AllowWrites, Command, StopWrites
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, WritesStopped
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import Alarm, MemberHealth
-from etcdmesos.statemachine.context import SOON, event_of
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of
 
 
 def plan_closing(context: Context) -> Context:
@@ -36,7 +36,7 @@ def plan_closing(context: Context) -> Context:
     context = _STAGE_PLANNERS[closure.stage](context, closure)
     # If the closure has changed, run another step soon to tell the change log's follower.
     unchanged = context.model.record.closure == closure
-    return context if unchanged else context.wake_by(context.now + SOON)
+    return context if unchanged else context.wake_by(context.now + NEXT_STEP_DELAY)
 
 
 def _plan_open(context: Context) -> Context:
@@ -72,9 +72,9 @@ def _plan_storing(context: Context, closure: Closure) -> Context:
 
     Raise the alarm again if writes may not have stopped.
     """
-    if in_doubt(context.model, context.now):
+    if writes_may_continue(context.model, context.now):
         return _plan_stopping(context, closure)
-    complete = marked(context.model.follower, closure.revision)
+    complete = is_marked_closed(context.model.follower, closure.revision)
     return decide(decisions.CLOSURE, context, decisions.MarkStored()) if complete else context
 
 
@@ -84,16 +84,20 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
     Otherwise raise the alarm again if writes may not have stopped.
     """
     follower = context.model.follower
-    if why_backup(follower) or (
+    if new_backup_reason(follower) or (
         follower.tail is not None and follower.tail.last > closure.revision
     ):
         return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
-    return _plan_stopping(context, closure) if in_doubt(context.model, context.now) else context
+    return (
+        _plan_stopping(context, closure)
+        if writes_may_continue(context.model, context.now)
+        else context
+    )
 
 
 def _plan_unmarking(context: Context, _closure: Closure) -> Context:
     """Wait until the closing mark is removed from the backup target."""
-    removed = unmarked(context.model.follower)
+    removed = closed_mark_removed(context.model.follower)
     return decide(decisions.CLOSURE, context, decisions.MarkRemoved()) if removed else context
 
 
@@ -120,7 +124,7 @@ _STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = 
 }
 
 
-def in_doubt(model: Model, now: float) -> bool:
+def writes_may_continue(model: Model, now: float) -> bool:
     """Return whether writes may not have stopped in a cluster that is being closed.
 
     That is so if a member's last answer lacks the alarm, or has a revision after the saved one.
@@ -134,14 +138,18 @@ def in_doubt(model: Model, now: float) -> bool:
     )
 
 
-def checking_users(model: Model, now: float) -> bool:
+def users_check_pending(model: Model, now: float) -> bool:
     """Return whether the change log's follower has yet to read the users of a closed cluster.
 
     The alarm does not block changes to users, so they are read again after a repeated `close` or a
     failover.  If they cannot be read, the closing mark stays.
     """
     closure, follower = model.record.closure, model.follower
-    if closure is None or closure.stage is not ClosureStage.CLOSED or not model.settings.change_log:
+    if (
+        closure is None
+        or closure.stage is not ClosureStage.CLOSED
+        or not model.settings.change_log_interval
+    ):
         return False
     if follower.read_closed_at == closure.revision or follower.read_failure or follower.missed:
         return False
@@ -155,7 +163,7 @@ def _own_closing_alarm(model: Model) -> Alarm:
 def _quorum_answers(model: Model, now: float) -> list[MemberHealth]:
     """Return the last probe results of the serving quorum, or an empty list without a quorum."""
     state = assess(model, now)
-    answers = (model.view(name).latest for name in state.agreeing if state.serving)
+    answers = (model.member_view(name).latest for name in state.agreeing if state.serving)
     return [answer for answer in answers if answer is not None]
 
 
@@ -178,12 +186,12 @@ def _disarm(context: Context, alarm: Alarm) -> Context:
     return context if via_member is None else gate.allow_writes(context, alarm, via_member)
 
 
-def take_writes_stopped(context: Context) -> Context:
+def handle_writes_stopped(context: Context) -> Context:
     """Save the revision that a member reported after it applied the closing alarm."""
     event = event_of(context, WritesStopped)
     record = context.model.record
     closure = record.closure
-    if not context.model.in_charge or closure is None or closure.reopening:
+    if not context.model.may_change_record or closure is None or closure.reopening:
         return context
     if event.cluster_id != record.cluster_id:
         return _set_failure(context, "a member of another cluster has answered")
@@ -193,7 +201,7 @@ def take_writes_stopped(context: Context) -> Context:
     return decide(decisions.CLOSURE, context, decisions.FinalRevisionRead(revision=event.revision))
 
 
-def take_alarm_outcome(context: Context, command: Command) -> Context:
+def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
     """Handle the outcome of raising or disarming the closing alarm.
 
     If etcd denies the request to raise it, closing is abandoned, because a later retry would stop
@@ -202,8 +210,8 @@ def take_alarm_outcome(context: Context, command: Command) -> Context:
     model, event = context.model, context.event
     closure = model.record.closure
     reason = getattr(event, "reason", "")
-    stage = closure.stage if closure is not None and model.in_charge else None
-    denied = isinstance(event, CommandFailed) and lacks_access(reason)
+    stage = closure.stage if closure is not None and model.may_change_record else None
+    denied = isinstance(event, CommandFailed) and is_access_denied(reason)
     if isinstance(command, AllowWrites):
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
         view = evolve(model.closing, failure=reason, disarm_answered=answered)

@@ -10,7 +10,11 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.corruption.comparing import comparable, mark_corrupt, request
+from etcdmesos.cluster.corruption.comparing import (
+    comparable_voters,
+    mark_corrupt,
+    request_comparison,
+)
 from etcdmesos.cluster.queries.agreement import all_voters_agree, majority_agrees
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import is_closing
@@ -21,7 +25,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import Alarm
 
-DISARM_AGAIN = 10.0
+DISARM_RETRY_SECONDS = 10.0
 """Seconds between requests to disarm.  The next probes show whether a request worked."""
 COMPARE_RETRY_SECONDS = 30.0
 """Seconds until a comparison is repeated if a voter returned no hash."""
@@ -36,7 +40,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
     model, now = context.model, context.now
     if not model.settings.compare_interval or not assess(model, now).serving:
         return context
-    alarms = _raised(model, now)
+    alarms = _corrupt_alarms(model, now)
     corrupt_removed = model.record.corrupt_removed
     context = _track_alarms_and_voters(context, alarms)
     if not (alarms or corrupt_removed) or any(member.corrupt for member in model.record.members):
@@ -44,14 +48,14 @@ def plan_corrupt_alarm(context: Context) -> Context:
     if not all_voters_agree(context.model):
         return _request_current_comparison(context)
     if not corrupt_removed:
-        return _mark_named(context, alarms)
+        return _mark_accused_members(context, alarms)
     if alarms:
         via_member = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
-        return gate.disarm(context, alarms[0], via_member, DISARM_AGAIN)
+        return gate.disarm(context, alarms[0], via_member, DISARM_RETRY_SECONDS)
     return context.update_record(corrupt_removed="") if assess(model, now).healthy else context
 
 
-def _raised(model: Model, now: float) -> tuple[Alarm, ...]:
+def _corrupt_alarms(model: Model, now: float) -> tuple[Alarm, ...]:
     """Return the CORRUPT alarms, except the alarm with which the scheduler closes a cluster."""
     alarms = assess(model, now).alarms
     return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing(alarm))
@@ -64,12 +68,19 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
     """
     model, view = context.model, context.model.comparison
     if not (alarms or model.record.corrupt_removed):
-        return context.update(comparison=evolve(view, watched=None)) if view.watched else context
-    alarms_and_voters = (alarms, tuple(member.name for member in comparable(model, context.now)))
-    if alarms_and_voters == view.watched:
+        return (
+            context.update(comparison=evolve(view, repair_state=None))
+            if view.repair_state
+            else context
+        )
+    alarms_and_voters = (
+        alarms,
+        tuple(member.name for member in comparable_voters(model, context.now)),
+    )
+    if alarms_and_voters == view.repair_state:
         return context
     return context.update(
-        comparison=evolve(view, watched=alarms_and_voters, changed_at=context.now)
+        comparison=evolve(view, repair_state=alarms_and_voters, repair_state_changed_at=context.now)
     )
 
 
@@ -79,13 +90,13 @@ def _request_current_comparison(context: Context) -> Context:
     If a majority agrees but a voter returned no hash, compare again soon, because the alarm may be
     blocking writes.
     """
-    since = context.model.comparison.changed_at
+    since = context.model.comparison.repair_state_changed_at
     if majority_agrees(context.model):
         since = max(since, context.now - COMPARE_RETRY_SECONDS)
-    return request(context, since)
+    return request_comparison(context, since)
 
 
-def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:
+def _mark_accused_members(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     """Mark the voters that the alarms name as corrupt, if the other voters are a quorum."""
     members = voters(context.model.record)
     accused_ids = {alarm.member_id for alarm in alarms}
@@ -94,13 +105,13 @@ def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     return mark_corrupt(context, accused) if others_have_quorum else context
 
 
-def next_step(model: Model) -> Reason:
+def corrupt_alarm_next_step(model: Model) -> Reason:
     """Return what the scheduler does next about the CORRUPT alarm, or what the operator must do."""
     if not model.settings.compare_interval:
         return Reason(Code.ALARM_NEEDS_OPERATOR)
     if model.record.corrupt_removed or any(member.corrupt for member in model.record.members):
         return Reason(Code.ALARM_DISARMED_SOON)
-    if model.comparison.split:
+    if model.comparison.no_majority:
         return Reason(Code.ALARM_NEEDS_OPERATOR)
     if all_voters_agree(model):
         return Reason(Code.ALARM_UNCONFIRMED)

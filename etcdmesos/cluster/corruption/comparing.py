@@ -22,8 +22,8 @@ from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.hashes import Comparison, DataHash, compare
-from etcdmesos.protocol.orders import COPIED
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
 RETRY_SECONDS = 5.0
@@ -50,24 +50,24 @@ def plan_comparison(context: Context) -> Context:
         return context
     if context.now < view.due_at:
         return context.wake_by(view.due_at)
-    members = comparable(model, context.now)
+    members = comparable_voters(model, context.now)
     if not members:
         return context
     # The member that is furthest behind goes first, so that all others have its revision.
     members.sort(key=lambda member: revision_of(model, member))
     command = HashMembers(
         cluster_id=model.record.cluster_id,
-        members=tuple(HashData(member=member.name, **member.reached) for member in members),
+        members=tuple(HashData(member=member.name, **member.connection_args) for member in members),
         seconds=HASH_TIMEOUT_SECONDS + copy_seconds(model),
-        stall=STALL_SECONDS + copy_seconds(model) * COPIED / HASHED_BYTES_PER_SECOND,
+        stall=STALL_SECONDS + copy_seconds(model) * COPY_BYTES_PER_SECOND / HASHED_BYTES_PER_SECOND,
     )
     started = evolve(
-        view, asked_at=context.now, due_at=context.now + model.settings.compare_interval
+        view, started_at=context.now, due_at=context.now + model.settings.compare_interval
     )
     return context.update(comparison=started).ask(command)
 
 
-def comparable(model: Model, now: float) -> list[Member]:
+def comparable_voters(model: Model, now: float) -> list[Member]:
     """Return the voters that can be asked for a hash.
 
     The list is empty while the cluster does not serve, and during a reseed or restore.
@@ -80,10 +80,10 @@ def comparable(model: Model, now: float) -> list[Member]:
     return [member for member in serving if not (member.corrupt or defragmenting(model, member))]
 
 
-def take_hashes(context: Context) -> Context:
+def handle_members_hashed(context: Context) -> Context:
     """Compare the hashes that the members returned, and mark those that differ a second time."""
     event, model = event_of(context, MembersHashed), context.model
-    if not model.in_charge or event.cluster_id != model.record.cluster_id:
+    if not model.may_change_record or event.cluster_id != model.record.cluster_id:
         return _finish_without_result(context, "the cluster has changed")
     voter_names = {member.name for member in voters(model.record)}
     result = compare(
@@ -98,25 +98,25 @@ def take_hashes(context: Context) -> Context:
         )
     previous = model.comparison
     if previous.cluster_id != event.cluster_id:
-        previous = evolve(previous, last=Comparison(), verified={})
-    for name in sorted(previous.last.disputed - previous.confirmed - voter_names):
+        previous = evolve(previous, last_result=Comparison(), verified={})
+    for name in sorted(previous.last_result.disputed - previous.confirmed - voter_names):
         # This member differed, but left the cluster before a second comparison could confirm it.
         context = suspect_log_from(context, name)
     verified = {name: at for name, at in previous.verified.items() if name in voter_names}
     verified |= {
-        name: (result.hashes[name].revision, previous.asked_at) for name in result.agreeing
+        name: (result.hashes[name].revision, previous.started_at) for name in result.agreeing
     }
-    confirmed = result.differing & previous.last.differing
+    confirmed = result.differing & previous.last_result.differing
     undecided = result.split or bool(result.differing - confirmed)
     view = evolve(
         previous,
-        last=result,
+        last_result=result,
         cluster_id=event.cluster_id,
-        last_asked_at=previous.asked_at,
+        last_result_started_at=previous.started_at,
         verified=verified,
         confirmed=confirmed,
         omitted=_count_omissions(model, event, result),
-        split=result.split and previous.last.split,
+        no_majority=result.split and previous.last_result.split,
         failure="",
     )
     return mark_corrupt(_finish_comparison(context, view, repeat=undecided), confirmed)
@@ -131,12 +131,12 @@ def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> 
         reason = event.failures.get(name, "it was not serving")
         if name in event.hashes:
             reason = "its hash covers other revisions"
-        previous = view.omitted.get(name, Omission(since=view.asked_at))
+        previous = view.omitted.get(name, Omission(since=view.started_at))
         omitted[name] = evolve(previous, count=previous.count + 1, reason=reason)
     return omitted
 
 
-def take_comparison_outcome(context: Context, _command: Command) -> Context:
+def handle_comparison_failure(context: Context, _command: Command) -> Context:
     """Finish a comparison whose command failed, and schedule a retry."""
     return _finish_without_result(context, getattr(context.event, "reason", ""))
 
@@ -153,17 +153,19 @@ def _finish_comparison(context: Context, view: ComparisonView, *, repeat: bool) 
     A difference that awaits confirmation is checked after the shortest delay.  Other retries back
     off.
     """
-    repeats = view.repeats + 1 if repeat else 0
+    repeats = view.inconclusive_count + 1 if repeat else 0
     due_at = view.due_at
     if repeat:
-        awaits_confirmation = view.last.differing and not view.failure
-        delay = doubling(
+        awaits_confirmation = view.last_result.differing and not view.failure
+        delay = exponential_backoff(
             RETRY_SECONDS,
             context.model.settings.compare_interval,
             1 if awaits_confirmation else repeats,
         )
         due_at = min(due_at, context.now + delay)
-    finished = evolve(view, tried_at=view.asked_at, repeats=repeats, due_at=due_at)
+    finished = evolve(
+        view, last_attempt_at=view.started_at, inconclusive_count=repeats, due_at=due_at
+    )
     return context.update(comparison=finished)
 
 
@@ -175,15 +177,15 @@ def mark_corrupt(context: Context, names: Iterable[str]) -> Context:
     return context
 
 
-def suspected(model: Model, member: Member) -> bool:
+def may_be_corrupt(model: Model, member: Member) -> bool:
     """Return whether `member` is corrupt, or differed from the majority in the last comparison."""
-    return member.corrupt or member.name in model.comparison.last.differing
+    return member.corrupt or member.name in model.comparison.last_result.differing
 
 
-def request(context: Context, since: float) -> Context:
+def request_comparison(context: Context, since: float) -> Context:
     """Start a comparison now, unless one began at `since` or later, or one is already due."""
     view = context.model.comparison
-    if view.asked_at >= since or view.due_at <= context.now:
+    if view.started_at >= since or view.due_at <= context.now:
         return context
     return plan_comparison(context.update(comparison=evolve(view, due_at=context.now)))
 
@@ -195,19 +197,21 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
     """
     model = context.model
     deadline = since + 2 * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
-    possible = model.settings.compare_interval and comparable(model, context.now)
-    if not possible or model.comparison.tried_at >= since or context.now >= deadline:
+    possible = model.settings.compare_interval and comparable_voters(model, context.now)
+    if not possible or model.comparison.last_attempt_at >= since or context.now >= deadline:
         return context, False
-    return request(context, since).wake_by(deadline), True
+    return request_comparison(context, since).wake_by(deadline), True
 
 
-def disagree(model: Model) -> bool:
+def members_disagree(model: Model) -> bool:
     """Return whether two current members had different data in the last comparison.
 
     No member may be added then.  It could receive a wrong value with the leader's snapshot, and the
     two would outvote an intact member.
     """
-    return any(all(map(model.record.member, pair)) for pair in model.comparison.last.conflicts)
+    return any(
+        all(map(model.record.member, pair)) for pair in model.comparison.last_result.conflicts
+    )
 
 
 def compare_before_adding(context: Context) -> tuple[Context, bool]:
@@ -216,29 +220,29 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
     A recent comparison counts even if it failed.
     """
     model = context.model
-    member_count = len(comparable(model, context.now))
+    member_count = len(comparable_voters(model, context.now))
     if not model.settings.compare_interval or member_count < 2:
         return context, False
     max_duration = (member_count + 1) * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
     since = max(model.phase_since, context.now - max_duration)
-    must_wait = model.comparison.tried_at < since
-    return request(context, since) if must_wait else context, must_wait
+    must_wait = model.comparison.last_attempt_at < since
+    return request_comparison(context, since) if must_wait else context, must_wait
 
 
-def agreed_since(model: Model, member: Member, since: float) -> DataHash | None:
+def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | None:
     """Return the hash on which `member` agreed with a majority in the last comparison.
 
     Return None if it did not agree, or if that comparison began before `since`.
     """
     view = model.comparison
-    agrees = view.last_asked_at >= since and member.name in view.last.agreeing
-    return view.last.agreed if agrees else None
+    agrees = view.last_result_started_at >= since and member.name in view.last_result.agreeing
+    return view.last_result.agreed if agrees else None
 
 
-def not_compared(model: Model) -> str:
+def why_not_compared(model: Model) -> str:
     """Return why some or all voters have not been compared for a while, or "" if all have been."""
     view = model.comparison
-    if view.failure and view.repeats >= REPORT_AFTER_REPEATS:
+    if view.failure and view.inconclusive_count >= REPORT_AFTER_REPEATS:
         return view.failure
     min_seconds = min(
         REPORT_OMISSIONS_AFTER_SECONDS,
@@ -248,6 +252,6 @@ def not_compared(model: Model) -> str:
         f"{name} is repeatedly left out: {omission.reason}"
         for name, omission in view.omitted.items()
         if omission.count >= REPORT_AFTER_OMISSIONS
-        and view.last_asked_at >= omission.since + min_seconds
+        and view.last_result_started_at >= omission.since + min_seconds
         and model.record.member(name)
     )

@@ -58,15 +58,18 @@ def _log_after(backup: Manifest) -> SuspectLog:
 
 def _save_suspect_log(context: Context, suspect: SuspectLog) -> Context:
     saved = context.model.record.suspect_logs
-    if not context.model.settings.change_log or suspect in saved:
+    if not context.model.settings.change_log_interval or suspect in saved:
         return context
     return context.update_record(suspect_logs=(*saved, suspect))
 
 
-def plan_marks(context: Context) -> Context:
+def plan_marking_suspect_log(context: Context) -> Context:
     """Mark the suspect segments at the backup target, once the follower cannot store any more."""
     model, follower = context.model, context.model.follower
-    if not (model.record.suspect_logs and model.in_charge) or model.backups.catalogue is None:
+    if (
+        not (model.record.suspect_logs and model.may_change_record)
+        or model.backups.catalogue is None
+    ):
         return context
     suspect = model.record.suspect_logs[0]
     may_store = follower.cluster_id == suspect.cluster_id and suspect not in follower.discarded
@@ -81,20 +84,22 @@ def _affected_backups(model: Model, suspect: SuspectLog) -> tuple[str, ...]:
     They include the last two backups from before the suspect range, because segments go to the
     previous backup's folder until a new backup is complete.
     """
-    backups = [m for m in installation(model).of_cluster(suspect.cluster_id) if not m.survivor]
+    backups = [
+        m for m in installation(model).backups_of_cluster(suspect.cluster_id) if not m.survivor
+    ]
     older = [m.name for m in backups if m.revision <= suspect.after and m.taken_at <= suspect.since]
     unaffected = set(older[2:])
     return tuple(m.name for m in reversed(backups) if m.name not in unaffected)
 
 
-def take_marks_outcome(context: Context, command: Command) -> Context:
+def handle_mark_suspect_log_outcome(context: Context, command: Command) -> Context:
     """Remove a suspect range from the record once its segments are marked at the target."""
     assert isinstance(command, MarkSuspectLog)
-    if not (isinstance(context.event, CommandDone) and context.model.in_charge):
+    if not (isinstance(context.event, CommandDone) and context.model.may_change_record):
         return context
     model, saved = context.model, context.model.record.suspect_logs
     context = context.update(
-        follower=model.follower.without_older(set(command.backups)),
+        follower=model.follower.without_older_logs(set(command.backups)),
         checks=evolve(model.checks, outdated=True),
     )
     return context.update_record(suspect_logs=tuple(s for s in saved if s != command.suspect))

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.space import spaces
-from etcdmesos.cluster.membership.absence import missed_anew
+from etcdmesos.cluster.health.space import database_usages
+from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.quorum import voters
@@ -35,14 +35,14 @@ EARLY_RUN_DELAY_SECONDS = 10.0
 """An early run waits this long, because members finish a compaction at different times."""
 
 
-def begin(context: Context) -> Context:
+def start_full_defrag(context: Context) -> Context:
     """Start a full run.  The caller must have checked that the gate permits a defragmentation."""
     model, now = context.model, context.now
     run = DefragRun(
         began=now,
         revision=revision_applied_by_all(model),
-        left=tuple(member.name for member in voters(model.record)),
-        since=now,
+        remaining=tuple(member.name for member in voters(model.record)),
+        last_step_at=now,
     )
     return context.update(defrag=run)
 
@@ -52,7 +52,7 @@ def revision_applied_by_all(model: Model) -> int:
 
     A full run deletes all history before it, because any part of the history could fill the quota.
     """
-    answers = [model.view(member.name).latest for member in voters(model.record)]
+    answers = [model.member_view(member.name).latest for member in voters(model.record)]
     return min((health.revision for health in answers if health is not None), default=0)
 
 
@@ -60,18 +60,18 @@ def plan_defrag(context: Context) -> Context:
     """Take the next step of a run, if all voters have answered a probe since the last step."""
     context = _start_automatically(context)
     model, run = context.model, context.model.defrag
-    if run is None or not run.under_way or model.under_way(Defragment, DisarmAlarm):
+    if run is None or not run.in_progress or model.under_way(Defragment, DisarmAlarm):
         return context
     state = assess(model, context.now)
     if run.early and _has_nospace_alarm(state):
         return _finish_successfully(context, run)  # the alarm needs a full run
     if (blocker := gate.blocker(model, DefragmentMember(), context.now)) is not None:
-        deadline = run.since + model.settings.defrag_patience
+        deadline = run.last_step_at + model.settings.defrag_patience
         if context.now >= deadline:
             timed_out = Reason(Code.DEFRAG_GIVEN_UP, because=(blocker,))
             return _finish_run(context, run, timed_out, failed=True)
         return context.wake_by(deadline)
-    if any(model.view(m.name).latest_at <= run.since for m in voters(model.record)):
+    if any(model.member_view(m.name).latest_at <= run.last_step_at for m in voters(model.record)):
         return context  # wait until every voter has answered since the last step
     if run.early:
         return _plan_early_step(context, run, state)
@@ -84,13 +84,17 @@ def _start_automatically(context: Context) -> Context:
     Nothing starts if automatic defragmentation is off, or a run is in progress.
     """
     model, run = context.model, context.model.defrag
-    if not model.settings.auto_defrag or (run is not None and run.under_way):
+    if not model.settings.auto_defrag or (run is not None and run.in_progress):
         return context
     if not _has_nospace_alarm(assess(model, context.now)):
         return _start_early_run(context)
     if run is not None and not run.early and context.now < run.began + AUTO_RUN_INTERVAL_SECONDS:
         return context.wake_by(run.began + AUTO_RUN_INTERVAL_SECONDS)
-    return begin(context) if gate.allows(model, DefragmentMember(), context.now) else context
+    return (
+        start_full_defrag(context)
+        if gate.allows(model, DefragmentMember(), context.now)
+        else context
+    )
 
 
 def _start_early_run(context: Context) -> Context:
@@ -99,12 +103,16 @@ def _start_early_run(context: Context) -> Context:
     last_run = model.defrag
     if last_run is not None and now < last_run.began + EARLY_RUN_INTERVAL_SECONDS:
         return context
-    due = any(space.nearly_full and space.worth_freeing for space in spaces(model, now))
+    due = any(space.nearly_full and space.worth_freeing for space in database_usages(model, now))
     if not due or not gate.allows(model, DefragmentMember(), now):
         return context
     members = tuple(member.name for member in voters(model.record))
     run = DefragRun(
-        began=now, revision=0, early=True, left=members, since=now + EARLY_RUN_DELAY_SECONDS
+        began=now,
+        revision=0,
+        early=True,
+        remaining=members,
+        last_step_at=now + EARLY_RUN_DELAY_SECONDS,
     )
     return context.update(defrag=run)
 
@@ -112,9 +120,9 @@ def _start_early_run(context: Context) -> Context:
 def _plan_early_step(context: Context, run: DefragRun, state: Assessment) -> Context:
     """Defragment the next member of an early run, skipping those with too few free pages."""
     worthwhile = {
-        space.member for space in spaces(context.model, context.now) if space.worth_freeing
+        space.member for space in database_usages(context.model, context.now) if space.worth_freeing
     }
-    run = evolve(run, left=tuple(name for name in run.left if name in worthwhile))
+    run = evolve(run, remaining=tuple(name for name in run.remaining if name in worthwhile))
     return _defragment_next_member(context.update(defrag=run), run, state) or _finish_successfully(
         context, run
     )
@@ -126,7 +134,7 @@ def _has_nospace_alarm(state: Assessment) -> bool:
 
 def _defragment_next_member(context: Context, run: DefragRun, state: Assessment) -> Context | None:
     """Defragment the next member, followers first.  Return None if no member remains."""
-    remaining = [m for m in voters(context.model.record) if m.name in run.left]
+    remaining = [m for m in voters(context.model.record) if m.name in run.remaining]
     if not remaining:
         return None
     followers = [m for m in remaining if m.id != state.leader]
@@ -174,19 +182,19 @@ def _finish_run(
     return context.update(defrag=evolve(run, outcome=outcome, failed=failed))
 
 
-def take_defragmented(context: Context) -> Context:
+def handle_member_defragmented(context: Context) -> Context:
     """Add a member's result to the run, and do not count its downtime as an absence."""
     sizes = event_of(context, MemberDefragmented).sizes
     run = context.model.defrag
     if run is None:
         return context
-    context = missed_anew(context, sizes.member)
-    remaining = tuple(name for name in run.left if name != sizes.member)
-    advanced = evolve(run, left=remaining, since=context.now, done=(*run.done, sizes))
+    context = reset_absence_timer(context, sizes.member)
+    remaining = tuple(name for name in run.remaining if name != sizes.member)
+    advanced = evolve(run, remaining=remaining, last_step_at=context.now, done=(*run.done, sizes))
     return context.update(defrag=advanced)
 
 
-def take_defrag_outcome(context: Context, command: Command) -> Context:
+def handle_defrag_outcome(context: Context, command: Command) -> Context:
     """Add a disarmed alarm to the run, or finish the run as failed if a command did not succeed."""
     run = context.model.defrag
     assert isinstance(command, Defragment | DisarmAlarm)
@@ -194,29 +202,29 @@ def take_defrag_outcome(context: Context, command: Command) -> Context:
         return context
     if isinstance(context.event, CommandDone) and isinstance(command, DisarmAlarm):
         disarmed = (*run.disarmed, command.alarm)
-        return context.update(defrag=evolve(run, since=context.now, disarmed=disarmed))
+        return context.update(defrag=evolve(run, last_step_at=context.now, disarmed=disarmed))
     failure = getattr(context.event, "reason", "")
-    context = missed_anew(context, command.member)
+    context = reset_absence_timer(context, command.member)
     return _finish_run(
         context, run, Reason(Code.DEFRAG_FAILED, member=command.member, said=failure), failed=True
     )
 
 
-def doing(model: Model) -> Reason | None:
+def current_defrag_step(model: Model) -> Reason | None:
     """Describe the current step of the run, or return None if no run is in progress."""
     run = model.defrag
-    if run is None or not run.under_way:
+    if run is None or not run.in_progress:
         return None
-    current_member = member_asked(model)
-    remaining = tuple(name for name in run.left if name != current_member)
+    current_member = current_defrag_member(model)
+    remaining = tuple(name for name in run.remaining if name != current_member)
     if not current_member:
         return Reason(Code.WAITING_TO_DEFRAGMENT, members=remaining)
-    if current_member not in run.left:
+    if current_member not in run.remaining:
         return Reason(Code.DISARMING_ALARM, alarm=NOSPACE)
     return Reason(Code.DEFRAGMENTING, member=current_member, members=remaining)
 
 
-def member_asked(model: Model) -> str:
+def current_defrag_member(model: Model) -> str:
     """Return the name of the member that is being defragmented or is disarming an alarm, or ""."""
     command = model.under_way(Defragment) or model.under_way(DisarmAlarm)
     return "" if command is None else command.member

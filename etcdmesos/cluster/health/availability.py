@@ -7,8 +7,8 @@ reported, and no decision depends on it.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.corruption.comparing import members_disagree
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import (
@@ -32,12 +32,12 @@ from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.etcd import errors
 from etcdmesos.mesos.tasks import TaskState
 
-MESOS_NOTICES_WITHIN = 90.0
+MESOS_DETECTION_SECONDS = 90.0
 """A master with default flags reports a lost machine within this many seconds: up to 15 s until the
 next ping, then five pings without an answer."""
 
 
-def note_availability(context: Context) -> Context:
+def update_availability(context: Context) -> Context:
     """Put the current availability into the model, so that later steps know when it began."""
     current = availability(context.model, context.now)
     return (
@@ -75,7 +75,7 @@ def seed_serves(model: Model, now: float) -> bool:
     seed = seed_of(model.record)
     if seed is None or not _has_leader(model, seed, now):
         return False
-    answer = model.view(seed.name).latest
+    answer = model.member_view(seed.name).latest
     return answer is not None and answer.cluster_id != model.record.cluster_id
 
 
@@ -84,13 +84,13 @@ def _retrying_test_write(model: Model, now: float) -> bool:
 
     That is assumed while an earlier write succeeded recently, and a quorum still has a leader.
     """
-    progress, settings = model.progress, model.settings
+    progress, settings = model.write_probe, model.settings
     members = voters(model.record)
-    if progress.made_at is None or not model.availability.commits:
+    if progress.committed_at is None or not model.availability.commits:
         return False
     max_age = FRESH_INTERVALS * settings.probe_interval + settings.probe_patience
     with_leader = sum(_has_leader(model, member, now) for member in members)
-    return now - progress.made_at <= max_age and has_quorum(with_leader, len(members))
+    return now - progress.committed_at <= max_age and has_quorum(with_leader, len(members))
 
 
 def _old_cluster_stopped(model: Model, now: float) -> bool:
@@ -112,7 +112,7 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
         return State.STARTING
     if commits:
         return _state_with_commits(model, now)
-    if not (model.in_charge and model.record.served) or _record_outdated(model):
+    if not (model.may_change_record and model.record.served) or _record_outdated(model):
         return State.UNKNOWN
     return _without_writes(model, now)
 
@@ -120,7 +120,11 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
 def _closing_alarm_raised(model: Model) -> bool:
     """Return whether etcd has confirmed the closing alarm, even if no probe shows it yet."""
     closure = model.record.closure
-    return bool(closure and closure.closed_at) and model.in_charge and not model.closing.failure
+    return (
+        bool(closure and closure.closed_revision)
+        and model.may_change_record
+        and not model.closing.failure
+    )
 
 
 def _record_outdated(model: Model) -> bool:
@@ -131,11 +135,11 @@ def _record_outdated(model: Model) -> bool:
 
 def _state_with_commits(model: Model, now: float) -> State:
     """Return the state of a cluster that commits writes: healthy, at risk, or not yet known."""
-    if disagree(model) or seed_serves(model, now):
+    if members_disagree(model) or seed_serves(model, now):
         return State.AT_RISK
     if assess(model, now).healthy:
         return State.HEALTHY
-    if failed(model, now):
+    if failed_voters(model, now):
         return State.AT_RISK
     last_state = model.availability.state
     members = voters(model.record)
@@ -145,7 +149,7 @@ def _state_with_commits(model: Model, now: float) -> State:
         )
     if len(members) < model.record.target_size:
         return State.AT_RISK
-    if all(is_up(model, m, now) or planned_absence(model, m, now) for m in members):
+    if all(is_up(model, m, now) or is_absent_as_planned(model, m, now) for m in members):
         return State.HEALTHY
     return State.AT_RISK if last_state in (State.AT_RISK, State.DOWN) else State.UNKNOWN
 
@@ -157,12 +161,15 @@ def _without_writes(model: Model, now: float) -> State:
     from it, or has not been probed for long enough.
     """
     members = voters(model.record)
-    progress = model.progress
-    inaccessible = {*unseen(model, now), *(m.name for m in members if refuses_status(model, m))}
+    progress = model.write_probe
+    inaccessible = {
+        *voters_hidden_from_scheduler(model, now),
+        *(m.name for m in members if refuses_status(model, m)),
+    }
     if _old_cluster_stopped(model, now) or locked_out(model, now):
         return State.DOWN
     with_leader = {m.name for m in members if _has_leader(model, m, now)}
-    scheduler_shut_out = bool(inaccessible) or errors.refuses(progress.failure)
+    scheduler_shut_out = bool(inaccessible) or errors.is_auth_or_tls_error(progress.failure)
     if scheduler_shut_out and has_quorum(len(with_leader | inaccessible), len(members)):
         return State.UNKNOWN
     not_judged = {m.name for m in members if _too_early_to_judge(model, m, now)}
@@ -180,8 +187,8 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
     if state is State.DOWN:
         return writes_stopped_at(model, now)
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
-        silent = (m for m in failed(model, now) if silent_for(model, m, now))
-        last_answer_times = (model.view(member.name).latest_at for member in silent)
+        silent = (m for m in failed_voters(model, now) if silent_for(model, m, now))
+        last_answer_times = (model.member_view(member.name).latest_at for member in silent)
         earliest = max(model.availability.since, now - detection_seconds(model))
         return min(
             (answered_at for answered_at in last_answer_times if answered_at >= earliest),
@@ -193,13 +200,13 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
 # The availability of single members
 
 
-def failed(model: Model, now: float) -> list[Member]:
+def failed_voters(model: Model, now: float) -> list[Member]:
     """Return the voters that are known not to serve, except those that were stopped on purpose."""
     return [
         member
         for member in voters(model.record)
         if not is_up(model, member, now)
-        and not planned_absence(model, member, now)
+        and not is_absent_as_planned(model, member, now)
         and not (member.step is Step.VOTER and _too_early_to_judge(model, member, now))
     ]
 
@@ -212,42 +219,47 @@ def is_up(model: Model, member: Member, now: float) -> bool:
         return False
     if view.leaderless_since is not None and now - view.leaderless_since > settings.probe_patience:
         return False
-    seconds_cut_off = now - model.apart_since.get(member.name, now)
+    seconds_cut_off = now - model.disconnected_since.get(member.name, now)
     return seconds_cut_off <= FRESH_INTERVALS * settings.probe_interval
 
 
-def planned_absence(model: Model, member: Member, now: float) -> bool:
+def is_absent_as_planned(model: Model, member: Member, now: float) -> bool:
     """Return whether the scheduler took `member` out of service on purpose, and it is not late."""
-    is_leaving = member.name == departing(model.record)
-    is_defragmenting = defragmenting(model, member) and not model.ended(member)
+    is_leaving = member.name == member_in_planned_removal(model.record)
+    is_defragmenting = defragmenting(model, member) and not model.has_exited(member)
     return (
         is_leaving
         or is_defragmenting
         or restarting(model, member, now)
-        or returning(model, member, now)
+        or is_starting_after_restart(model, member, now)
     )
 
 
-def returning(model: Model, member: Member, now: float) -> bool:
+def is_starting_after_restart(model: Model, member: Member, now: float) -> bool:
     """Return whether the member's new task is starting after a planned restart, and is not late."""
     restart = model.restarts.get(member.name)
-    view = model.view(member.name)
-    if restart is None or not restart.planned or model.ended(member) or down_reason(model, member):
+    view = model.member_view(member.name)
+    if (
+        restart is None
+        or not restart.planned
+        or model.has_exited(member)
+        or down_reason(model, member)
+    ):
         return False
     served = view.latest is not None and view.latest.serving_voter
-    return not served and now - restart.at < model.settings.member_timeout
+    return not served and now - restart.restarted_at < model.settings.member_timeout
 
 
-def moving_leader(model: Model, now: float) -> bool:
+def leader_transfer_settling(model: Model, now: float) -> bool:
     """Return whether members may name different leaders because of a leadership transfer."""
-    moved_at = model.handover.done_at
+    moved_at = model.leader_transfer.done_at
     max_answer_age = FRESH_INTERVALS * model.settings.probe_interval
     return bool(model.under_way(MoveLeader)) or (
         moved_at is not None and now - moved_at <= max_answer_age
     )
 
 
-def unreported(model: Model, member: Member, now: float) -> bool:
+def is_silent_without_report(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` is silent, but neither Mesos nor its executor reports a failure.
 
     Its machine is probably lost.
@@ -258,7 +270,7 @@ def unreported(model: Model, member: Member, now: float) -> bool:
     )
 
 
-def unseen(model: Model, now: float) -> tuple[str, ...]:
+def voters_hidden_from_scheduler(model: Model, now: float) -> tuple[str, ...]:
     """Return the names of the voters that run, but that this scheduler cannot connect to.
 
     They are silent, yet Mesos reports them as healthy long after it would have noticed a lost
@@ -269,7 +281,7 @@ def unseen(model: Model, now: float) -> tuple[str, ...]:
     return tuple(
         member.name
         for member in voters(model.record)
-        if silent_for(model, member, now) > 2 * MESOS_NOTICES_WITHIN
+        if silent_for(model, member, now) > 2 * MESOS_DETECTION_SECONDS
         and any(
             status.state is TaskState.RUNNING and status.healthy
             for status in statuses(model, member)
@@ -289,8 +301,8 @@ def _too_early_to_judge(model: Model, member: Member, now: float) -> bool:
 
     That happens when this scheduler has just started, or was suspended for a while.
     """
-    view = model.view(member.name)
-    if model.ended(member) or view.refusal or fresh_view(model, member, now) is not None:
+    view = model.member_view(member.name)
+    if model.has_exited(member) or view.refusal or fresh_view(model, member, now) is not None:
         return False
     if view.latest is None and member.name in model.restarts:
         return False  # it was dead, and has not answered since

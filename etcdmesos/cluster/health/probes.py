@@ -30,26 +30,28 @@ def _worth_probing(model: Model, member: Member) -> bool:
     restart of the master.  A standby sends no probes, because Mesos reports nothing to it.
     """
     if member.outside is not None:
-        return bool(member.client_url) and not member.tasks and model.in_charge
+        return bool(member.client_url) and not member.tasks and model.may_change_record
     task_statuses = statuses(model, member)
     if not all(status.dead for status in task_statuses):
         return True
     unreported = not task_statuses or any(
-        task.id in model.mesos.unaccounted for task in member.tasks
+        task.id in model.mesos.unreconciled_tasks for task in member.tasks
     )
-    return unreported and member.step is Step.VOTER and model.in_charge
+    return unreported and member.step is Step.VOTER and model.may_change_record
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:
     """Probe `member` if that is due, or schedule a wake-up for when it is."""
-    view = context.model.view(member.name)
-    due = view.probe_at
+    view = context.model.member_view(member.name)
+    due = view.next_probe_at
     if (interval := _election_probe_interval(context.model, view, context.now)) is not None:
         due = min(due, view.latest_at + interval)
     if context.now < due:
         return context.wake_by(due)
-    with_fsyncs = context.now >= view.disk.read_at
-    return context.ask(ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.reached))
+    with_fsyncs = context.now >= view.disk.next_read_at
+    return context.ask(
+        ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.connection_args)
+    )
 
 
 def _election_probe_interval(model: Model, view: MemberView, now: float) -> float | None:
@@ -69,7 +71,7 @@ def _election_probe_interval(model: Model, view: MemberView, now: float) -> floa
         return None
     # The leader steps down within two election time-outs (raft's CheckQuorum).  A reseed waits for
     # that.
-    committed_at = model.progress.made_at
+    committed_at = model.write_probe.committed_at
     steps_down = committed_at is not None and now - committed_at < ELECTION_SECONDS
     return settings.probe_interval_settling if steps_down else settings.probe_interval_joining
 
@@ -77,21 +79,21 @@ def _election_probe_interval(model: Model, view: MemberView, now: float) -> floa
 def _quorum_has_exited(model: Model) -> bool:
     """Return whether so many voters have exited that the others are not a quorum."""
     members = voters(model.record)
-    return sum(model.ended(member) for member in members) > tolerated(len(members))
+    return sum(model.has_exited(member) for member in members) > tolerated(len(members))
 
 
 def _plan_progress_probe(context: Context) -> Context:
     """Send a test write if one is due.  Each retry goes through the next eligible voter."""
-    model, progress = context.model, context.model.progress
+    model, progress = context.model, context.model.write_probe
     if model.under_way(ProbeProgress):
         return context
     eligible = [m for m in voters(model.record) if _may_show_progress(model, m)]
     if not eligible:
         return context
-    if context.now < progress.probe_at:
-        return context.wake_by(progress.probe_at)
+    if context.now < progress.next_probe_at:
+        return context.wake_by(progress.next_probe_at)
     member = eligible[progress.tries % len(eligible)]
-    return context.ask(ProbeProgress(member=member.name, **member.reached))
+    return context.ask(ProbeProgress(member=member.name, **member.connection_args))
 
 
 def _may_show_progress(model: Model, member: Member) -> bool:
@@ -99,14 +101,14 @@ def _may_show_progress(model: Model, member: Member) -> bool:
 
     The write would time out if the member is dead or silent, or follows a dead leader.
     """
-    view = model.view(member.name)
+    view = model.member_view(member.name)
     latest = view.latest
     return (
         latest is not None
         and view.failing_since is None
         and not latest.defragmenting
         and serves(model.record, latest)
-        and not model.ended(member)
+        and not model.has_exited(member)
         and not leader_ended(model, latest.leader)
     )
 
@@ -122,10 +124,10 @@ def next_probe_at(
     interval = _probe_interval(model, member, now)
     if failing_since is not None and now - failing_since > model.settings.probe_patience:
         interval = max(interval, model.settings.probe_interval_joining)
-    return next_moment(now, interval)
+    return next_multiple_of_interval(now, interval)
 
 
-def next_moment(now: float, interval: float) -> float:
+def next_multiple_of_interval(now: float, interval: float) -> float:
     """Return the next multiple of `interval` seconds after `now`."""
     at = (now // interval + 1) * interval
     return at if at > now else at + interval

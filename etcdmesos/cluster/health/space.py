@@ -23,7 +23,7 @@ FORECAST_HORIZON_SECONDS = 30 * 86400.0
 
 
 @frozen(kw_only=True)
-class Space:
+class DatabaseUsage:
     """The size, quota and growth of one member's database, in bytes."""
 
     member: str
@@ -64,13 +64,13 @@ class Space:
         )
 
 
-def spaces(model: Model, now: float) -> list[Space]:
+def database_usages(model: Model, now: float) -> list[DatabaseUsage]:
     """Return the database usage of each serving voter.
 
     External members are left out, because their quota is not known.
     """
     return [
-        Space(
+        DatabaseUsage(
             member=member.name,
             size=view.latest.db_size,
             in_use=view.latest.db_size_in_use,
@@ -85,14 +85,14 @@ def spaces(model: Model, now: float) -> list[Space]:
     ]
 
 
-def disk_of(model: Model, member: Member) -> DiskBudget:
+def disk_budget_of(model: Model, member: Member) -> DiskBudget:
     """Return the disk budget that `member` was launched with."""
     launch_config = launched_with(model, member)
     sandbox_disk = float(launch_config.get("disk", model.settings.disk))
     return DiskBudget.of(sandbox_disk, member.volume, launch_config.get("options", "").split())
 
 
-def keep_quota(context: Context) -> Context:
+def keep_earlier_quota(context: Context) -> Context:
     """Keep the larger default quota of an earlier scheduler version, if a member has it.
 
     Otherwise an upgrade of the scheduler could stop the cluster's writes, or prevent the
@@ -100,13 +100,13 @@ def keep_quota(context: Context) -> Context:
     """
     model, settings = context.model, context.model.settings
     earlier_quota = settings.earlier_quota_bytes
-    if earlier_quota <= settings.quota_bytes or model.flags is not None:
+    if earlier_quota <= settings.quota_bytes or model.flag_settings is not None:
         return context
 
     def has_earlier_quota(member: Member) -> bool:
-        if member.given:
+        if member.launch_config:
             return quota_of(member, settings) == earlier_quota
-        latest = model.view(member.name).latest  # the record does not have its quota
+        latest = model.member_view(member.name).latest  # the record does not have its quota
         return latest is not None and latest.db_size >= NEARLY_FULL_SHARE * settings.quota_bytes
 
     if not any(map(has_earlier_quota, model.record.members)):

@@ -64,11 +64,17 @@ def _check_deletion(model: Model, name: str) -> None:
 
 def _check_backup_command(model: Model, command: Backup | CancelBackup) -> None:
     """Raise InvariantBroken unless `command` fits the record and the backup in progress."""
-    if command.epoch != model.record.epoch or model.record.holder(command.task_id) is None:
+    if (
+        command.epoch != model.record.epoch
+        or model.record.member_or_leftover_of_task(command.task_id) is None
+    ):
         raise InvariantBroken(
             "a command names a task that is not in the record, or the wrong epoch"
         )
-    if model.settings.backups is None and model.record.leftover_of(command.task_id) is not None:
+    if (
+        model.settings.backups is None
+        and model.record.leftover_of_task(command.task_id) is not None
+    ):
         return  # this only copies a leftover's snapshot into its own sandbox
     run = model.backups.run
     if isinstance(command, Backup) and (run is None or run.name != command.name):

@@ -58,7 +58,7 @@ def check_executor_commands(before: Model, step: Step[Model, Record]) -> None:
         if isinstance(command, SendMessage):
             executor_command = orders.decode(command.data)
             restore = active_restore(step.model)
-            if isinstance(executor_command, ReseedOrder) and step.model.record.leftover_of(
+            if isinstance(executor_command, ReseedOrder) and step.model.record.leftover_of_task(
                 executor_command.task_id
             ):
                 if not isinstance(executor_command, Hold | MeasureCopy):
@@ -87,7 +87,7 @@ def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
         raise InvariantBroken("a command does not match the record's epoch and generation")
     if reseed.generation <= model.record.generation:
         raise InvariantBroken("a reseed attempt would not use a new generation")
-    if model.record.owner(command.task_id) is None:
+    if model.record.member_of_task(command.task_id) is None:
         raise InvariantBroken("a command names a task that is not in the record")
     if isinstance(command, Release) != (reseed.stage is ReseedStage.RELEASING):
         raise InvariantBroken("members would be held and released at the same time")
@@ -109,10 +109,10 @@ def _check_discard(model: Model, command: Discard) -> None:
 
 def _check_seed_command(model: Model, reseed: Reseed, command: Order) -> None:
     """Raise InvariantBroken unless `command` goes to the seed member and fits the saved reseed."""
-    owner = model.record.owner(command.task_id)
+    owner = model.record.member_of_task(command.task_id)
     if owner is None or owner.name != reseed.seed:
         raise InvariantBroken("a command for the seed member would go to another member")
-    restore_point = reseed.to_fetch
+    restore_point = reseed.backup_to_fetch
     if isinstance(command, FetchBackup) and (
         restore_point is None or command.sha256 != restore_point.sha256
     ):
@@ -122,7 +122,7 @@ def _check_seed_command(model: Model, reseed: Reseed, command: Order) -> None:
     if isinstance(command, Seed):
         if reseed.stage is not ReseedStage.SEEDING or reseed.chosen is None:
             raise InvariantBroken("a seed member would start before that step is saved")
-        if command.token != model.record.token_of(reseed.generation):
+        if command.token != model.record.cluster_token_for(reseed.generation):
             raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 
@@ -177,11 +177,16 @@ def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
 
     This does not apply if the operator chose the seed member, or if the seed comes from a backup.
     """
-    if reseed.living or reseed.member or reseed.chosen is None or reseed.point is not None:
+    if (
+        reseed.cluster_was_serving
+        or reseed.member
+        or reseed.chosen is None
+        or reseed.point is not None
+    ):
         return
     for member in model.record.members:
         report = model.reports.get(member.tasks[-1].id) if member.tasks else None
-        if report is None or report.snapshot is None or model.ended(member):
+        if report is None or report.snapshot is None or model.has_exited(member):
             continue
         is_current = (report.generation, report.cluster_id) == (
             reseed.generation,
@@ -248,6 +253,6 @@ def _is_unreachable(model: Model, name: str) -> bool:
     """Return whether Mesos reports any task of the member `name` as unreachable."""
     member = model.record.member(name)
     return member is not None and any(
-        (status := model.tasks.get(task.id)) is not None and status.out_of_reach
+        (status := model.tasks.get(task.id)) is not None and status.unreachable
         for task in member.tasks
     )

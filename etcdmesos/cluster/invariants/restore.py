@@ -18,7 +18,7 @@ def check_restore(before: Model, step: Step[Model, Record]) -> None:
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
     for task in launched:
-        owner = step.model.record.owner(task.id)
+        owner = step.model.record.member_of_task(task.id)
         if owner is not None:
             _check_launch(step.model.record, owner, MemberSpec.from_json(task.data))
     if before.store.loaded:
@@ -63,7 +63,7 @@ def _check_restore_start(before: Record, model: Model) -> None:
         alive = [
             member.name
             for member in record.lost_members
-            if member.tasks and not model.ended(member)
+            if member.tasks and not model.has_exited(member)
         ]
         if record.restore.stage is not RestoreStage.FAILED and (
             alive or before.epoch != record.epoch
@@ -81,11 +81,11 @@ def check_restore_command(model: Model, restore: Restore, command: ReseedOrder) 
     record = model.record
     if (command.epoch, command.generation) != (record.epoch, restore.generation):
         raise InvariantBroken("a command does not match the record's epoch and generation")
-    if record.owner(command.task_id) is None:
+    if record.member_of_task(command.task_id) is None:
         raise InvariantBroken("a command names a task that is not in the record")
     if not _matches_stage(restore, command):
         raise InvariantBroken("a command does not match the restore's stage or backup")
-    if isinstance(command, Seed) and command.token != record.token_of(restore.generation):
+    if isinstance(command, Seed) and command.token != record.cluster_token_for(restore.generation):
         raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 

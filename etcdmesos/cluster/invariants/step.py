@@ -1,4 +1,4 @@
-"""`check` tests the invariants that a single step can break, before its commands are sent.
+"""`check_invariants` tests the invariants that a single step can break, before its commands are sent.
 
 This file has the checks for kills, launches, volumes, membership changes and counters.
 """
@@ -39,10 +39,10 @@ from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Step
 
-RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
+MEMBERSHIP_COMMANDS = (AddLearner, PromoteLearner, RemoveMember)
 """These commands change etcd's membership."""
 
-FENCED = (*RECONFIGURES, Defragment, StopWrites, AllowWrites)
+FENCED_COMMANDS = (*MEMBERSHIP_COMMANDS, Defragment, StopWrites, AllowWrites)
 """These commands are sent only right after a confirmed write of the record."""
 
 CHANGING_COMMANDS = (
@@ -54,18 +54,18 @@ CHANGING_COMMANDS = (
     Teardown,
     DisarmAlarm,
     MoveLeader,
-    *FENCED,
+    *FENCED_COMMANDS,
 )
 """These commands change the cluster, so only the active scheduler may send them."""
 
 
-def check(before: Model, step: Step[Model, Record]) -> None:
+def check_invariants(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step`, taken from the model `before`, would break an invariant."""
     if not step.commands and step.model.record is before.record:
         return  # the step sends nothing and saves nothing
     changes = [command for command in step.commands if isinstance(command, CHANGING_COMMANDS)]
     model = step.model
-    if changes and not (model.in_charge and model.mesos.subscribed):
+    if changes and not (model.may_change_record and model.mesos.subscribed):
         raise InvariantBroken(
             f"{type(changes[0]).__name__} would be sent by an inactive or unsubscribed scheduler"
         )
@@ -95,9 +95,9 @@ def changes_the_cluster(change: Command, record: Record) -> bool:
     is no part of this cluster and could serve as a second one.
     """
     if isinstance(change, Kill):
-        return record.owner(change.task_id) is not None
+        return record.member_of_task(change.task_id) is not None
     if isinstance(change, Shutdown):
-        return record.owner(change.executor_id) is not None
+        return record.member_of_task(change.executor_id) is not None
     return not isinstance(change, SendMessage)
 
 
@@ -123,16 +123,20 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
         return
     serving_ids = _serving_voter_ids(model)
     newly_killed = (
-        task_id for task_id in killed_ids - before.kills.keys() if task_id not in model.down
+        task_id
+        for task_id in killed_ids - before.pending_kills.keys()
+        if task_id not in model.etcd_down
     )
-    for member in filter(None, map(record.owner, newly_killed)):
-        if READS_ONLY in member.given:
+    for member in filter(None, map(record.member_of_task, newly_killed)):
+        if READS_ONLY in member.launch_config:
             continue  # its task runs no etcd
         report = certificate_report(model, member)
         if member.renewal and report is not None and report.expiry.usable_until < report.clock:
             continue  # its certificate has expired by its own clock, so it cannot serve
         others = [voter for voter in voters(record) if voter != member]
-        others_serve = all(voter.id in serving_ids and not model.ending(voter) for voter in others)
+        others_serve = all(
+            voter.id in serving_ids and not model.is_being_killed(voter) for voter in others
+        )
         if not (member.renewal and others_serve and has_quorum(len(others), len(others) + 1)):
             raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
 
@@ -150,14 +154,14 @@ def _check_volumes(step: Step[Model, Record]) -> None:
             maybe_needed = {
                 volume.member for volume in record.volumes_left if not volume.disposable
             }
-            all_members_dead = record.served and all(map(step.model.ended, record.members))
+            all_members_dead = record.served and all(map(step.model.has_exited, record.members))
             if owners & maybe_needed and all_members_dead and not record.uninstalling:
                 raise InvariantBroken("a volume that may have the only copy would be destroyed")
 
 
 def _check_reconfiguration(step: Step[Model, Record]) -> None:
     """Raise InvariantBroken unless a membership change is the only one, and is saved first."""
-    changes = [command for command in step.commands if isinstance(command, RECONFIGURES)]
+    changes = [command for command in step.commands if isinstance(command, MEMBERSHIP_COMMANDS)]
     if len(changes) > 1:
         raise InvariantBroken("two membership changes would run at the same time")
     for command in changes:
@@ -203,8 +207,10 @@ def _serving_voter_ids(model: Model) -> set[str]:
     The result is empty unless they are a quorum.  Members that the record or any alarm calls
     corrupt are left out.
     """
-    alive = [member for member in voters(model.record) if not model.ended(member)]
-    views = [view for member in alive if (view := model.view(member.name)).latest is not None]
+    alive = [member for member in voters(model.record) if not model.has_exited(member)]
+    views = [
+        view for member in alive if (view := model.member_view(member.name)).latest is not None
+    ]
     newest_at = max((view.latest_at for view in views), default=0.0)
     ids_by_leader: dict[tuple[str, int], set[str]] = {}
     corrupt_ids = {member.id for member in model.record.members if member.corrupt}
@@ -231,15 +237,17 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     if launched and step.save is None:
         raise InvariantBroken("a task would be launched without saving the record")
     for task in launched:
-        if step.model.record.leftover_of(task.id) is not None:
+        if step.model.record.leftover_of_task(task.id) is not None:
             spec = MemberSpec.from_json(task.data)
-            if not (spec.restores and spec.data_from) or before.record.holder(task.id):
+            if not (spec.restores and spec.data_from) or before.record.member_or_leftover_of_task(
+                task.id
+            ):
                 raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
             continue
         # If the previous record was not loaded, it was never saved, so its tasks were not launched.
-        if before.store.loaded and before.record.owner(task.id) is not None:
+        if before.store.loaded and before.record.member_of_task(task.id) is not None:
             raise InvariantBroken(f"{task.id} would be launched a second time")
-        if step.save is not None and step.save.owner(task.id) is None:
+        if step.save is not None and step.save.member_of_task(task.id) is None:
             raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
         _check_task_data(before, step.model, task)
     record = step.model.record
@@ -267,7 +275,7 @@ def _check_task_data(before: Model, after: Model, task: Task) -> None:
     A member's first task starts empty.  Each later task starts with the member's data, and only
     after the earlier tasks have exited.
     """
-    member = after.record.owner(task.id)
+    member = after.record.member_of_task(task.id)
     spec = MemberSpec.from_json(task.data)
     if member is None or task.id == f"{member.name}-1":
         if spec.data_from:

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import origin_of, parts_of
+from etcdmesos.backups.manifest import origin_of, parse_backup_name
 from etcdmesos.cluster.leftovers.known import mark_returned
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
@@ -21,14 +21,14 @@ from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import RestorePoint
 
 
-def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
+def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
     """Return the new leftovers for when the seed of `reseed` has become the cluster."""
     assert reseed.chosen is not None
     others = [member for member in model.record.members if member.name != reseed.seed]
     # A restore over a running cluster keeps an undo backup instead of leftovers.
     maybe_newer = (
         []
-        if reseed.living
+        if reseed.cluster_was_serving
         else [member for member in others if _may_be_newer(model, reseed, member)]
     )
     corrupt = (
@@ -53,7 +53,7 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     candidate = candidate_of(model, member)
     chosen = reseed.chosen
     assert chosen is not None
-    if candidate is None or copies.of_member(model, member).revision > chosen.revision:
+    if candidate is None or copies.copy_of_member(model, member).revision > chosen.revision:
         return True
     if reseed.point is not None:
         return False  # the backup was chosen because it is newer than every stopped member
@@ -62,10 +62,10 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     return has_longer_log or not position.commit_index or position.ahead_of(chosen.position)
 
 
-def after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
+def leftovers_after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
     """Return the new leftovers for when the member that restored `point` is the cluster."""
     record = model.record
-    backup = parts_of(point.name)
+    backup = parse_backup_name(point.name)
     is_of_this_cluster = (backup.origin, backup.generation) == (
         origin_of(record.framework_id),
         record.generation,
@@ -75,7 +75,7 @@ def after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftov
     )
 
 
-def after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
+def leftovers_after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
     """Return the new leftovers for when the corrupt `member` has been removed."""
     return tuple(_corrupt_leftovers(model, [member], now))
 
@@ -85,7 +85,7 @@ def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> I
 
     The scheduler does not wait for these members to return, so their retention period starts now.
     """
-    removed = (advance(member, "removal_begun") for member in members)
+    removed = (advance_member(member, "removal_begun") for member in members)
     return (
         mark_returned(model, leftover, now) for leftover in _new_leftovers(model, removed, 0, now)
     )

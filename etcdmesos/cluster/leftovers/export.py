@@ -10,10 +10,17 @@ from etcdmesos.cluster.leftovers.known import with_view
 from etcdmesos.cluster.queries.leftovers import snapshot_of, view_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.messages import message
-from etcdmesos.protocol.orders import COPIED, BackupKept, Kept, Means, Sending, UploadTarget
+from etcdmesos.cluster.tasks.messages import executor_message
+from etcdmesos.protocol.orders import (
+    COPY_BYTES_PER_SECOND,
+    BackupKept,
+    Kept,
+    Means,
+    Sending,
+    UploadTarget,
+)
 
-FILE = "leftover.db"
+EXPORT_FILE_NAME = "leftover.db"
 """The copy has this name in the sandbox."""
 MAX_SHARE_OF_DISK = 0.5
 """The copy may use this share of the sandbox's disk limit.  The rest is for programs and logs."""
@@ -42,15 +49,15 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
     command = BackupKept(
         task_id=leftover.task.id,
         epoch=model.record.epoch,
-        name=FILE,
-        way=UploadTarget(means=Means.FILE, parts=(FILE,), part_bytes=snapshot.size),
-        seconds=BASE_TIMEOUT_SECONDS + snapshot.size / COPIED,
+        name=EXPORT_FILE_NAME,
+        way=UploadTarget(means=Means.FILE, parts=(EXPORT_FILE_NAME,), part_bytes=snapshot.size),
+        seconds=BASE_TIMEOUT_SECONDS + snapshot.size / COPY_BYTES_PER_SECOND,
         idle_seconds=BASE_TIMEOUT_SECONDS,
         kept=Kept(path=snapshot.path, sha256=snapshot.sha256, revision=snapshot.revision, term=0),
     )
     resend_at = context.now + settings.order_again
     context = with_view(context, leftover, upload_at=resend_at).wake_by(resend_at)
-    return context.emit(message(leftover.member, command))
+    return context.emit(executor_message(leftover.member, command))
 
 
 def readable_path(model: Model, leftover: Leftover) -> str:
@@ -58,4 +65,4 @@ def readable_path(model: Model, leftover: Leftover) -> str:
     snapshot = snapshot_of(model, leftover)
     if snapshot is None:
         return ""
-    return FILE if view_of(model, leftover).export is Sending.SENT else snapshot.path
+    return EXPORT_FILE_NAME if view_of(model, leftover).export is Sending.SENT else snapshot.path

@@ -17,7 +17,7 @@ def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
     current_views = {
         task_id: task_view
         for task_id, task_view in model.leftover_views.items()
-        if model.record.leftover_of(task_id)
+        if model.record.leftover_of_task(task_id)
     }
     view = evolve(view_of(model, leftover), **changes)
     return context.update(leftover_views={**current_views, leftover.task.id: view})

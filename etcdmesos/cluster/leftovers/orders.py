@@ -18,7 +18,7 @@ from etcdmesos.cluster.safety.acts import HoldLeftover, StopTask
 from etcdmesos.cluster.state.events import ExecutorSaid
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import event_of
@@ -27,7 +27,7 @@ MEASURE_RETRY_SECONDS = 600.0
 """A failed measurement is repeated after this long, because the disk may have room by then."""
 
 
-def take_leftover_report(context: Context) -> Context:
+def handle_leftover_report(context: Context) -> Context:
     """Store a report from a leftover's executor in the leftover's view."""
     event = event_of(context, ExecutorSaid)
     record = context.model.record
@@ -40,7 +40,7 @@ def take_leftover_report(context: Context) -> Context:
         report = orders.decode(event.data)
     except orders.BadMessage:
         return context
-    if isinstance(report, orders.BackupReport) and report.name == export.FILE:
+    if isinstance(report, orders.BackupReport) and report.name == export.EXPORT_FILE_NAME:
         return with_view(context, leftover, export=report.sending)
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
@@ -48,7 +48,7 @@ def take_leftover_report(context: Context) -> Context:
     context = with_view(context, leftover, report=report)
     if not was_held and hold_report(context.model, leftover) is not None:
         # etcd has just stopped, so the command to measure can be sent at once.
-        return with_view(context, leftover, holds=0, sent_at=None)
+        return with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     return context
 
 
@@ -93,7 +93,9 @@ def _stop_etcd(context: Context, leftover: Leftover) -> Context:
     updated = _send_if_due(context, leftover, command, model.settings.order_again)
     if updated.commands == context.commands:
         return updated  # nothing was sent, so there is no attempt to count
-    return with_view(updated, leftover, holds=view_of(model, leftover).holds + 1)
+    return with_view(
+        updated, leftover, unconfirmed_holds=view_of(model, leftover).unconfirmed_holds + 1
+    )
 
 
 def _send_if_due(
@@ -107,4 +109,6 @@ def _send_if_due(
     if sent_at is not None and context.now < sent_at + resend_after:
         return context.wake_by(sent_at + resend_after)
     context = with_view(context, leftover, sent_at=context.now)
-    return context.wake_by(context.now + resend_after).emit(message(leftover.member, command))
+    return context.wake_by(context.now + resend_after).emit(
+        executor_message(leftover.member, command)
+    )

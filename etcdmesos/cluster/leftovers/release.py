@@ -6,7 +6,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
+from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:
@@ -19,11 +19,13 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
     now = context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
-        context = context if leftover.released else leave_volumes(context, [leftover.member])
-        return give_up_volumes(gate.drop_leftover(context, DropLeftover(leftover)), [leftover.name])
+        context = context if leftover.released else retire_volumes(context, [leftover.member])
+        return mark_volumes_disposable(
+            gate.drop_leftover(context, DropLeftover(leftover)), [leftover.name]
+        )
     if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
         context = gate.evict_leftover(
-            leave_volumes(context, [leftover.member]), EvictLeftover(leftover)
+            retire_volumes(context, [leftover.member]), EvictLeftover(leftover)
         )
-        context = give_up_volumes(context, [leftover.name])
+        context = mark_volumes_disposable(context, [leftover.name])
     return context if verdict.until is None else context.wake_by(verdict.until)

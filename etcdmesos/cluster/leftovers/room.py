@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.placement.places import lacking
+from etcdmesos.cluster.placement.places import shortages_by_agent
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts, running_leftovers
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Resource, claim_of, merged, released
+from etcdmesos.mesos.resources import Resource, as_unreserved, claim_of, merge_scalars
 
 
-def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
+def former_members_using_capacity(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
     """Return the former members whose data makes one agent's `offers` too small for a member."""
     kept_claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
     offered_claims = {
@@ -21,15 +21,17 @@ def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
     } & kept_claims
 
     def as_if_released(resource: Resource) -> Resource:
-        return released(resource) if claim_of(resource) in offered_claims else resource
+        return as_unreserved(resource) if claim_of(resource) in offered_claims else resource
 
-    after_release = merged(
+    after_release = merge_scalars(
         as_if_released(resource) for offer in offers for resource in offer.resources
     )
     running_here = [
         name for name, agent_id in running_leftovers(model) if agent_id == offers[0].agent_id
     ]
-    if not running_here and lacking([evolve(offers[0], resources=after_release)], model.settings):
+    if not running_here and shortages_by_agent(
+        [evolve(offers[0], resources=after_release)], model.settings
+    ):
         return ()  # the agent would be too small even without their data
     return tuple(
         sorted({*running_here, *(claim.member for claim in offered_claims if claim is not None)})

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import mark_returned, with_view
-from etcdmesos.cluster.missing_data import note_missed
+from etcdmesos.cluster.missing_data import record_data_not_found
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.addresses import found_by_name_only
@@ -24,17 +24,23 @@ from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, with_leftovers, without
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.model import (
+    EXECUTOR_RUNNING_STATES,
+    Context,
+    Model,
+    with_leftovers,
+    without,
+)
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import leftover_task, with_task
 from etcdmesos.cluster.volumes import OFFER_SEARCH_SECONDS, RECONCILE_INTERVAL_SECONDS
-from etcdmesos.mesos.containers import with_work_dir
+from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Resource, opened, port_ranges, volume_id
+from etcdmesos.mesos.resources import Resource, port_ranges, volume_id, with_claim_usable
 from etcdmesos.mesos.tasks import ALIVE, TaskState
-from etcdmesos.protocol.member_spec import said_with
+from etcdmesos.protocol.member_spec import parse_update_data
 from etcdmesos.statemachine.context import event_of
 
 MAX_LAUNCHES = 3
@@ -49,19 +55,19 @@ SEARCH_WINDOW_SECONDS = 10.0
 stop altogether, because an offer is the only sign from Mesos that the machine has returned."""
 
 
-def take_leftover_status(context: Context) -> Context:
+def handle_leftover_status(context: Context) -> Context:
     """Apply a task update to its leftover: save the sandbox's path, or that the task exited."""
     status = event_of(context, TaskUpdated).status
     model = context.model
-    leftover = model.record.leftover_of(status.task_id)
+    leftover = model.record.leftover_of_task(status.task_id)
     if leftover is None:
         return context
-    status_data = said_with(status.data)
+    status_data = parse_update_data(status.data)
     member = leftover.member
     if status.state in ALIVE:
         if not is_running(model, leftover):
             return context  # a late update of a task that has exited
-        if member.data_gone and status.state in TAKES_ORDERS:
+        if member.data_gone and status.state in EXECUTOR_RUNNING_STATES:
             # The missing data has turned up, so its retention period starts again.
             member = evolve(member, data_gone=False)
             leftover = evolve(leftover, member=member, returned=False)
@@ -70,18 +76,18 @@ def take_leftover_status(context: Context) -> Context:
         return with_leftovers(
             context, evolve(mark_returned(model, leftover, context.now), member=member)
         )
-    context = with_view(context, leftover, holds=0, sent_at=None)
-    if not status.over or leftover.task.ended:
+    context = with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
+    if not status.terminal or leftover.task.ended:
         return context
     task = evolve(leftover.task, ended=status.state.value)
     member = evolve(
         member,
         tasks=(task,),
-        sandbox=with_work_dir(member.sandbox, status_data.get("sandbox", "")),
+        sandbox=absolute_sandbox_path(member.sandbox, status_data.get("sandbox", "")),
         data_gone=found_no_data(status) and not found_by_name_only(member),
     )
     if member.data_gone:
-        context = note_missed(context, leftover.member)
+        context = record_data_not_found(context, leftover.member)
         leftover = evolve(leftover, launches=0)
         if not leftover.member.data_gone:
             # The data has just gone missing.  Keep looking for it for one retention period.
@@ -104,7 +110,7 @@ def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     return not (finished or leftover.released or is_running(model, leftover))
 
 
-def offers_wanted(model: Model, now: float) -> bool:
+def leftovers_need_offers(model: Model, now: float) -> bool:
     """Return whether offers are needed to find the machine of any leftover."""
     return any(_should_search_for(model, leftover, now) for leftover in model.record.leftovers)
 
@@ -117,7 +123,7 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
     unix_now = model.unix_time(now)
-    changed_at = max(model.mesos.since, view_of(model, leftover).ended_at)
+    changed_at = max(model.mesos.subscribed_at, view_of(model, leftover).ended_at)
     if leftover.member.data_gone:
         changed_at = max(changed_at, look_of(model, leftover.member).due_at)
     changed_recently = (
@@ -143,7 +149,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
         for offer_id, held in model.offers.items()
         if offer_id not in model.reserved_offers()
     ]
-    offers = places.of_its_machine(free_offers, leftover.member, model.record)
+    offers = places.offers_of_members_machine(free_offers, leftover.member, model.record)
     if not offers or not _last_task_exited(model, leftover, offers):
         return _reconcile_task(context, leftover)
     leftover = mark_returned(model, leftover, context.now)
@@ -180,7 +186,7 @@ def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer])
     status = model.tasks.get(leftover.task.id)
     if task.ended or all(offer.agent_id != task.agent_id for offer in offers):
         return True
-    if status is not None and (status.over or status.state is TaskState.UNKNOWN):
+    if status is not None and (status.terminal or status.state is TaskState.UNKNOWN):
         return True
     # Mesos does not offer a port that a task uses, so an offer of the peer port shows an exit.
     offered_ports = port_ranges(resource for offer in offers for resource in offer.resources)
@@ -193,12 +199,12 @@ def _reconcile_task(context: Context, leftover: Leftover) -> Context:
     The master does not report by itself that an unreachable task has exited.
     """
     task = leftover.task
-    ask_at = view_of(context.model, leftover).ask_at
+    ask_at = view_of(context.model, leftover).reconcile_at
     if task.ended or not _should_search_for(context.model, leftover, context.now):
         return context
     if context.now < ask_at:
         return context.wake_by(ask_at)
-    context = with_view(context, leftover, ask_at=context.now + RECONCILE_INTERVAL_SECONDS)
+    context = with_view(context, leftover, reconcile_at=context.now + RECONCILE_INTERVAL_SECONDS)
     return context.wake_by(context.now + RECONCILE_INTERVAL_SECONDS).emit(
         Reconcile(tasks=((task.id, task.agent_id),))
     )
@@ -228,7 +234,7 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
 
 def _choose_placement(
     model: Model, leftover: Leftover, offers: Sequence[Offer], settings: Settings
-) -> Place | None:
+) -> Placement | None:
     """Choose resources for the leftover's task, including its volume, or return None.
 
     The task needs two ports to measure the copy, because agents may kill a container that listens
@@ -236,8 +242,10 @@ def _choose_placement(
     """
     # Use the former member's reservation too, because it may cover all of a small agent.
     claim = model.record.claim_of(leftover.name)
-    offers = [evolve(offer, resources=opened(offer.resources, claim)) for offer in offers]
-    placements = places.choose(
+    offers = [
+        evolve(offer, resources=with_claim_usable(offer.resources, claim)) for offer in offers
+    ]
+    placements = places.choose_placements(
         [without_members_ports(model, offer) for offer in offers], 1, settings
     )
     if not placements or not leftover.member.volume:

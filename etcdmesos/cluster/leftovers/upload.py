@@ -11,7 +11,7 @@ from etcdmesos.cluster.state.backups import Survivor
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.protocol.orders import Kept
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 REUPLOAD_DELAY_SECONDS = 60.0
 
@@ -44,27 +44,27 @@ def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     return context.update(backups=evolve(backups, survivor=queued))
 
 
-def note_upload(context: Context, member: str, name: str) -> Context:
+def save_leftover_upload(context: Context, member: str, name: str) -> Context:
     """Save that the snapshot of the former `member` was verified at the target as `name`."""
     for leftover in context.model.record.leftovers:
-        if leftover.name == member and context.model.in_charge:
+        if leftover.name == member and context.model.may_change_record:
             # If the target loses the snapshot, it is uploaded again, but not at once.
             context = with_view(context, leftover, upload_at=context.now + REUPLOAD_DELAY_SECONDS)
             return with_leftovers(context, evolve(leftover, backup=name))
     return context
 
 
-def note_failed_upload(context: Context, task_id: str, reason: str) -> Context:
+def retry_leftover_upload_later(context: Context, task_id: str, reason: str) -> Context:
     """Schedule another upload of a leftover's snapshot, with exponential backoff.
 
     The failure does not affect the cluster's own backups.
     """
-    leftover = context.model.record.leftover_of(task_id)
+    leftover = context.model.record.leftover_of_task(task_id)
     backup_settings = context.model.settings.backups
     if leftover is None or backup_settings is None:
         return context
     failures = view_of(context.model, leftover).failed_uploads + 1
-    retry_at = context.now + doubling(
+    retry_at = context.now + exponential_backoff(
         backup_settings.again_first, backup_settings.interval, failures
     )
     changes = {"failed_uploads": failures, "upload_failure": reason, "upload_at": retry_at}

@@ -8,9 +8,13 @@ from attrs import evolve
 
 from etcdmesos.cluster.lost_record.choice import copy_reports
 from etcdmesos.cluster.lost_record.remains import Remains, possible_copies, recorded_task
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.migration.decisions import by_unique_name
-from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
+from etcdmesos.cluster.migration.members import (
+    OWN_MEMBER_NAME,
+    new_external_member,
+    updated_from_member_list,
+)
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.protections import with_protections
@@ -21,7 +25,7 @@ from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.migration import Move, MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import (
-    NOWHERE,
+    UNKNOWN_AGENT_PREFIX,
     Leftover,
     Member,
     Origin,
@@ -29,12 +33,12 @@ from etcdmesos.cluster.state.record import (
     Record,
     RecordedTask,
     Role,
-    number_of,
+    task_number,
 )
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task
-from etcdmesos.etcd.members import ListedMember, MemberList, addresses, bracketed, place_of
+from etcdmesos.etcd.members import ListedMember, MemberList, bracketed, network_urls, parse_etcd_url
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.mesos.offers import Offer
 
@@ -86,7 +90,7 @@ def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member
     members = (*listed, *remains.volumes, *(copy.member for copy in model.record.leftovers))
     numbers = [member.number for member in members]
     numbers += [labels.number for _, labels in remains.tasks]
-    numbers += [int(member_name(name).removeprefix("etcd-")) for name in model.unexpected]
+    numbers += [int(member_name(name).removeprefix("etcd-")) for name in model.newer_than_record]
     return max(numbers, default=0) + 1 + SKIPPED_NUMBERS
 
 
@@ -140,7 +144,7 @@ def _listed_members(
         copy = copies.get(name)
         if not has_matching_task and _is_external(entry):
             yield _external_member_from_entry(unique_name, entry, record.generation)
-        elif has_matching_task and (copy is None or READS_ONLY not in copy.member.given):
+        elif has_matching_task and (copy is None or READS_ONLY not in copy.member.launch_config):
             yield _member_from_tasks(
                 entry, [task for task, _ in tasks], tasks[-1][1], record.framework_id
             )
@@ -162,7 +166,7 @@ def _leftovers_to_keep(
         if copy.name not in read_copies and copy.name not in idle_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
-        if READS_ONLY in member.given:
+        if READS_ONLY in member.launch_config:
             # Its task may have the ports or the memory that a member needs, so it becomes a stray.
             member = evolve(member, tasks=(placeholder_task(member, record),))
         yield evolve(copy, member=member, launches=0)
@@ -191,7 +195,7 @@ def _member_from_tasks(
     """
     recorded = [recorded_task(task) for task in tasks]
     task_with_data = recorded[-1]
-    recorded.sort(key=lambda task: number_of(task.id))
+    recorded.sort(key=lambda task: task_number(task.id))
     member = evolve(
         labels.member(),
         agent_id=task_with_data.agent_id,
@@ -205,8 +209,8 @@ def _member_from_tasks(
 def _with_id_and_role(member: Member, entry: ListedMember) -> Member:
     """Return `member`, known only from its launch, with the ID and role from etcd's list."""
     role = Role.LEARNER if entry.learner else Role.VOTER
-    member = evolve(advance(member, "started"), id=entry.id, role=role)
-    return member if entry.learner or not entry.name else advance(member, "seen_voting")
+    member = evolve(advance_member(member, "started"), id=entry.id, role=role)
+    return member if entry.learner or not entry.name else advance_member(member, "seen_voting")
 
 
 def _member_from_copy(
@@ -216,7 +220,7 @@ def _member_from_copy(
 
     `launched` is the member as its last task's labels describe it, if the master still lists one.
     """
-    scheme, host, peer_port = place_of(entry.peer_urls[0])
+    scheme, host, peer_port = parse_etcd_url(entry.peer_urls[0])
     client_port = launched.client_port if launched is not None else peer_port + 1
     new_address = "" if copy.address == bracketed(host) else copy.address
     member = evolve(
@@ -226,7 +230,7 @@ def _member_from_copy(
         scheme=scheme,
         host=bracketed(host),
         peer_port=peer_port,
-        client_port=place_of(entry.client_urls[0])[2] if entry.client_urls else client_port,
+        client_port=parse_etcd_url(entry.client_urls[0])[2] if entry.client_urls else client_port,
         data_gone=False,
     )
     return _with_id_and_role(member, entry)
@@ -238,10 +242,10 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
     It gets a placeholder task that the master does not know, so it is replaced unless its machine
     returns.  The result is None if the entry has no usable address.
     """
-    if not addresses(entry.peer_urls):
+    if not network_urls(entry.peer_urls):
         return None
-    host = bracketed(place_of(entry.peer_urls[0])[1])
-    placeholder_agent_id = f"{NOWHERE}{entry.name}"
+    host = bracketed(parse_etcd_url(entry.peer_urls[0])[1])
+    placeholder_agent_id = f"{UNKNOWN_AGENT_PREFIX}{entry.name}"
     agent = Offer(
         id="",
         agent_id=placeholder_agent_id,
@@ -264,14 +268,16 @@ def _is_external(entry: ListedMember) -> bool:
     An adopted member may be named like our members.  But etcd's default ports give it away: it uses
     2380 for peers and 2379 for clients, whereas our members would use the lower port for peers.
     """
-    urls = addresses((*entry.peer_urls[:1], *entry.client_urls[:1]))
-    return not OURS.fullmatch(entry.name) or [place_of(url)[2] for url in urls] == [2380, 2379]
+    urls = network_urls((*entry.peer_urls[:1], *entry.client_urls[:1]))
+    return not OWN_MEMBER_NAME.fullmatch(entry.name) or [
+        parse_etcd_url(url)[2] for url in urls
+    ] == [2380, 2379]
 
 
 def _external_member_from_entry(name: str, entry: ListedMember, generation: int) -> Member | None:
     """Build an external member from its entry, or return None if that lacks a name or address."""
-    if not (entry.name and addresses(entry.peer_urls)):
+    if not (entry.name and network_urls(entry.peer_urls)):
         return None
-    added = evolve(outsider(name, entry.peer_urls, generation), id=entry.id)
-    member = as_listed(advance(added, "launched"), entry)
-    return member if entry.learner else advance(member, "seen_voting")
+    added = evolve(new_external_member(name, entry.peer_urls, generation), id=entry.id)
+    member = updated_from_member_list(advance_member(added, "launched"), entry)
+    return member if entry.learner else advance_member(member, "seen_voting")

@@ -47,7 +47,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
     if missing and in_force(model).proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
     rebuild = model.operator_task
-    deadline = max(rebuild.read_at, model.mesos.since) + reseed_timeout(model)
+    deadline = max(rebuild.members_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
     if missing and now < deadline:
         return Wait(Reason(Code.READING_COPIES, members=missing, left=deadline - now), deadline)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)
@@ -118,10 +118,10 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     same_or_earlier = {copy.cluster_id, *_predecessors(copy_reports(model), copy.cluster_id)}
     if newest is None or newest.cluster_id in same_or_earlier:
         return ""
-    leftover = model.record.leftover_of(copy.task_id)
+    leftover = model.record.leftover_of_task(copy.task_id)
     if leftover is not None and newest.generation <= leftover.generation:
         return ""  # the member was launched after that cluster began
-    is_later = backups.of_cluster(copy.cluster_id) or newest.revision > copy.revision
+    is_later = backups.backups_of_cluster(copy.cluster_id) or newest.revision > copy.revision
     return newest.name if is_later else ""
 
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.listed import note_target
-from etcdmesos.cluster.backups.schedule import plan_look
-from etcdmesos.cluster.connections import read_state
+from etcdmesos.cluster.backups.listed import save_target_notes
+from etcdmesos.cluster.backups.schedule import plan_catalogue_read
+from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.lost_record.building import build_record, empty_record
 from etcdmesos.cluster.lost_record.choice import member_list_from_copies
 from etcdmesos.cluster.lost_record.reading import (
@@ -20,7 +20,7 @@ from etcdmesos.cluster.lost_record.reading import (
     save_found_copies,
 )
 from etcdmesos.cluster.lost_record.remains import Remains, find_remains, possible_copies
-from etcdmesos.cluster.observe.store import mistake_about_tls
+from etcdmesos.cluster.observe.store import missing_ca_error
 from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
@@ -32,13 +32,13 @@ from etcdmesos.cluster.state.model import (
     Model,
     OperatorTask,
     StoreLink,
-    ended_on_record,
+    saved_final_statuses,
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.tasks import ALIVE
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 from etcdmesos.statemachine.step import RecordLoaded
 
 
@@ -49,19 +49,19 @@ def plan_rebuild(context: Context) -> Context:
     if not (model.store.rebuilding and model.leadership.held):
         return context
     reading_copies = reads_copies(model.record)
-    if reading_copies and not (model.in_charge and model.mesos.subscribed):
+    if reading_copies and not (model.may_change_record and model.mesos.subscribed):
         return context
-    context = read_state(context)
+    context = poll_master_state(context)
     remains = find_remains(context.model)
     if isinstance(remains, Reason):
         return context
     if reading_copies:
-        context = reset_timeout_on_progress(save_found_copies(note_target(context), remains))
+        context = reset_timeout_on_progress(save_found_copies(save_target_notes(context), remains))
     record_or_wait = _new_record(context.model, remains, context.now)
     if isinstance(record_or_wait, Record):
         return _switch_to_record(context, record_or_wait)
     if reading_copies:
-        context = plan_look(read_copies(context))
+        context = plan_catalogue_read(read_copies(context))
     elif _no_quorum_confirms(context.model, remains, record_or_wait.reason):
         context = _begin_reading_copies(context, remains)
     context = _ask_for_member_list(context, remains)
@@ -70,7 +70,7 @@ def plan_rebuild(context: Context) -> Context:
 
 def rebuild_blocker(model: Model, now: float) -> Reason:
     """Return why the record has not been rebuilt yet."""
-    if reads_copies(model.record) and not (model.mesos.subscribed or model.mesos.removed):
+    if reads_copies(model.record) and not (model.mesos.subscribed or model.mesos.framework_removed):
         return Reason(Code.WAITING_FOR_MASTER, said=model.mesos.reason)
     remains = find_remains(model)
     if isinstance(remains, Reason):
@@ -82,7 +82,7 @@ def rebuild_blocker(model: Model, now: float) -> Reason:
 def _set_record_aside(context: Context) -> Context:
     """Stop using a record that is empty or outdated, if the operator has allowed a rebuild."""
     model = context.model
-    allowed = model.settings.run_mode is RunMode.REBUILD and model.in_charge
+    allowed = model.settings.run_mode is RunMode.REBUILD and model.may_change_record
     if not allowed or reads_copies(model.record):
         return context
     if model.store.rebuilding:
@@ -94,7 +94,7 @@ def _set_record_aside(context: Context) -> Context:
     # What was read from the master and from etcd may be outdated too.
     return context.update(
         store=StoreLink(rebuilding=True),
-        mesos=evolve(model.mesos, state=None, read_state_at=context.now),
+        mesos=evolve(model.mesos, master_state=None, read_state_at=context.now),
         membership=MembershipView(),
         operator_task=OperatorTask(),
     )
@@ -106,7 +106,11 @@ def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     view = context.model.membership
     if not remains.running or model.under_way(ListMembers):
         return context
-    due_at = view.ask_at if view.listing is None else max(view.ask_at, view.look_at)
+    due_at = (
+        view.next_request_at
+        if view.member_list is None
+        else max(view.next_request_at, view.next_list_at)
+    )
     if context.now < due_at:
         return context.wake_by(due_at)
     rebuild = model.operator_task
@@ -122,7 +126,7 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
     A quorum's member list is used if it includes a running task of the newest generation.
     Otherwise the list comes from the copies of the data, once they are being read.
     """
-    listing = model.membership.listing
+    listing = model.membership.member_list
     running_task_ids = tuple(task.id for task, _ in remains.running)
     if not running_task_ids:
         wait = Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name))
@@ -147,7 +151,7 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
 def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
     """Return whether `listing` has the peer URL of a running task of the newest generation."""
     return any(
-        listing.at(labels.peer_url)
+        listing.by_peer_url(labels.peer_url)
         for task, labels in remains.running
         if task.id in remains.newest_task_ids
     )
@@ -180,23 +184,25 @@ def _switch_to_record(context: Context, record: Record) -> Context:
     The scheduler exits instead if its TLS flags do not fit `record`.
     """
     model = context.model
-    if tls_error := mistake_about_tls(record, model.settings):
+    if tls_error := missing_ca_error(record, model.settings):
         return context.emit(Exit(status=2, reason=tls_error))
-    mesos = evolve(model.mesos, unaccounted=frozenset())  # these tasks were in the old record
+    mesos = evolve(
+        model.mesos, unreconciled_tasks=frozenset()
+    )  # these tasks were in the old record
     running = {task_id: status for task_id, status in model.tasks.items() if status.state in ALIVE}
     if mesos.subscribed:
-        mesos = mesos.asking_for(
+        mesos = mesos.with_reconcile_due(
             [task.id for member in record.members for task in member.tasks], context.now
         )
     return context.update(
         record=record,
-        tasks={**ended_on_record(record), **running},
-        kills={},
-        unexpected=frozenset(),
+        tasks={**saved_final_statuses(record), **running},
+        pending_kills={},
+        newer_than_record=frozenset(),
         mesos=mesos,
         leadership=evolve(model.leadership, epoch=record.epoch),
         store=StoreLink(loaded=True, rebuilding=reads_copies(record)),
         # The outdated record may have counted on a backup of an earlier cluster.
         backups=evolve(model.backups, due_at=context.now),
-        attempt_since=context.now,
-    ).wake_by(context.now + SOON)
+        start_attempt_since=context.now,
+    ).wake_by(context.now + NEXT_STEP_DELAY)

@@ -13,9 +13,14 @@ from etcdmesos.cluster.lost_record.building import unused_member_number
 from etcdmesos.cluster.lost_record.choice import copy_reports, missing_copies
 from etcdmesos.cluster.lost_record.remains import Remains, possible_copies
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, view_of
-from etcdmesos.cluster.state.model import QUESTIONS, Context, Questioned, with_leftovers
+from etcdmesos.cluster.state.model import (
+    MAX_DESCRIBE_REQUESTS,
+    Context,
+    DescribeRequests,
+    with_leftovers,
+)
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy
 
@@ -63,9 +68,11 @@ def reset_timeout_on_progress(context: Context) -> Context:
     """Restart the timeout for the missing copies whenever another copy has been read."""
     rebuild = context.model.operator_task
     read_names = frozenset(copy_reports(context.model))
-    if read_names == rebuild.read:
+    if read_names == rebuild.members_read:
         return context
-    return context.update(operator_task=evolve(rebuild, read=read_names, read_at=context.now))
+    return context.update(
+        operator_task=evolve(rebuild, members_read=read_names, members_read_at=context.now)
+    )
 
 
 def _allow_more_launches(context: Context, copy: Leftover) -> Context:
@@ -83,15 +90,15 @@ def _ask_for_description(context: Context, copy: Leftover) -> Context:
     report = model.copies.get(task_id)
     if report is not None and report.members:
         return context
-    requests = model.questioned.get(task_id, Questioned())
-    if context.now < requests.again_at:
-        return context.wake_by(requests.again_at)
+    requests = model.describe_requests.get(task_id, DescribeRequests())
+    if context.now < requests.retry_at:
+        return context.wake_by(requests.retry_at)
     # An executor of an earlier version ignores a request that asks for the member list.  Ask it
     # without that, so that it at least reports its cluster.
-    with_members = report is not None or requests.times < QUESTIONS
+    with_members = report is not None or requests.count < MAX_DESCRIBE_REQUESTS
     command = DescribeCopy(task_id=task_id, epoch=model.record.epoch, with_members=with_members)
-    requests = Questioned(
-        times=requests.times + 1, again_at=context.now + model.settings.order_again
+    requests = DescribeRequests(
+        count=requests.count + 1, retry_at=context.now + model.settings.order_again
     )
-    context = context.update(questioned={**model.questioned, task_id: requests})
-    return context.wake_by(requests.again_at).emit(message(copy.member, command))
+    context = context.update(describe_requests={**model.describe_requests, task_id: requests})
+    return context.wake_by(requests.retry_at).emit(executor_message(copy.member, command))

@@ -15,13 +15,13 @@ from etcdmesos.cluster.state.record import (
     Purpose,
     Record,
     RecordedTask,
-    number_of,
+    task_number,
 )
 from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task, unread_leftover
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.resources import volume_id
-from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
+from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE
 
 
 @frozen(kw_only=True)
@@ -59,9 +59,9 @@ class Remains:
 
 def find_remains(model: Model) -> Remains | Reason:
     """Return the cluster to rebuild the record from, or why there is none yet."""
-    state = model.mesos.state
+    state = model.mesos.master_state
     cluster_name = model.settings.cluster_name
-    if model.mesos.removed:
+    if model.mesos.framework_removed:
         return Reason(
             Code.FRAMEWORK_REMOVED, cluster=cluster_name, framework=model.record.framework_id
         )
@@ -92,7 +92,7 @@ def find_remains(model: Model) -> Remains | Reason:
 
 def _remains_of(model: Model, framework_id: str) -> Remains:
     """Collect the tasks and idle volumes of this cluster that belong to `framework_id`."""
-    state = model.mesos.state
+    state = model.mesos.master_state
     assert state is not None
     forgotten = ListedFramework(id=framework_id, name="", active=False, connected=False, tasks=())
     framework = next(
@@ -101,7 +101,11 @@ def _remains_of(model: Model, framework_id: str) -> Remains:
     tasks = [
         (task, labels)
         for task in (*framework.completed, *framework.tasks)
-        if (labels := Labels.of_any(task.labels, model.settings.cluster_name, framework_id))
+        if (
+            labels := Labels.parse_member_or_leftover(
+                task.labels, model.settings.cluster_name, framework_id
+            )
+        )
     ]
     volumes = []
     for agent in state.idle_volumes:
@@ -120,7 +124,7 @@ def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
     Tasks that have exited may have had the same address, and so may an unreachable earlier task.
     """
     task, labels = labelled
-    return task.state in (*ALIVE, *MAY_RUN), labels.number, number_of(task.id)
+    return task.state in (*ALIVE, *MAY_RUN), labels.number, task_number(task.id)
 
 
 def recorded_task(task: ListedTask) -> RecordedTask:
@@ -130,7 +134,7 @@ def recorded_task(task: ListedTask) -> RecordedTask:
         purpose=Purpose.SERVER,
         agent_id=task.agent_id,
         executor_id=task.executor_id or task.id,
-        ended=task.state.value if task.state in DEAD and task.state not in HEARSAY else "",
+        ended=task.state.value if task.state in DEAD and task.state not in PRESUMED_GONE else "",
     )
 
 
@@ -138,10 +142,10 @@ def possible_copies(
     model: Model, remains: Remains, record: Record, now: float
 ) -> dict[str, Leftover]:
     """Return a leftover for each sandbox or volume that may have data, by member name."""
-    assert model.mesos.state is not None
+    assert model.mesos.master_state is not None
     members: dict[str, Member] = {}
     destroyed = set()
-    for task, labels in sorted(remains.tasks, key=lambda labelled: number_of(labelled[0].id)):
+    for task, labels in sorted(remains.tasks, key=lambda labelled: task_number(labelled[0].id)):
         recorded = recorded_task(task)
         member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
         if labels.reads_only:  # its generation is that of the record, and not of the data
@@ -149,7 +153,7 @@ def possible_copies(
             member = evolve(member, generation=0, tasks=(reader,))
         members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
     for name, member in members.items():
-        connected = member.agent_id in model.mesos.state.registered_agents
+        connected = member.agent_id in model.mesos.master_state.registered_agents
         if member.volume and member.tasks[-1].ended and connected:
             # Presume that the volume was destroyed, unless it is among the idle ones below.
             destroyed.add(name)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from etcdmesos.cluster.state.model import Context, without
 
 
-def missed_anew(context: Context, name: str) -> Context:
+def reset_absence_timer(context: Context, name: str) -> Context:
     """Reset the absence timer of the member `name`, so that it has the full timeout to answer."""
-    cut_off_since = context.model.apart_since
+    cut_off_since = context.model.disconnected_since
     return (
-        context.update(apart_since=without(cut_off_since, name))
+        context.update(disconnected_since=without(cut_off_since, name))
         if name in cut_off_since
         else context
     )

@@ -15,33 +15,38 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.connections import read_state
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
+from etcdmesos.cluster.connections import poll_master_state
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.placement.offered import (
+    count_placeable_members,
+    excluded_agent_reasons,
+    places_for,
+    usable_offers,
+)
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.queries.quorum import quorum
-from etcdmesos.cluster.reason import Code, Reason, of_an_end
+from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
 from etcdmesos.cluster.safety.origin import wait_for_target
 from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.commands import Command, Launch
-from etcdmesos.cluster.state.constraints import tally
-from etcdmesos.cluster.state.elections import Terms
+from etcdmesos.cluster.state.constraints import describe_exclusions
+from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.placement import AgentFailures, Failure, Place
+from etcdmesos.cluster.state.placement import AgentFailures, Failure, Placement
 from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.tasks.launch import new_member, server_task
-from etcdmesos.cluster.volumes import leave_volumes
-from etcdmesos.mesos.resources import sums, volume_id
+from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.mesos.resources import resource_totals, volume_id
 from etcdmesos.mesos.tasks import MAY_RUN, TaskState
-from etcdmesos.statemachine.asking import apart, doubling
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.asking import deterministic_jitter, exponential_backoff
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 SUSPENDED_AFTER_SECONDS = 1.0
 """A timer that is later than this shows that the scheduler's process was suspended."""
@@ -54,20 +59,24 @@ def plan_bootstrap(context: Context) -> Context:
         return _collect_offers(context)
     if any(m.step is Step.REMOVING for m in members):
         return _finish_abandoning(context)
-    reason = hopeless(context.model, context.now)
+    reason = reason_to_abandon_bootstrap(context.model, context.now)
     settings = context.model.settings
-    deadline = context.model.attempt_since + settings.bootstrap_limit
+    deadline = context.model.start_attempt_since + settings.bootstrap_limit
     timer_is_late = context.now > deadline + SUSPENDED_AFTER_SECONDS
     if reason and reason.code is Code.START_TIMEOUT and timer_is_late:
         # The scheduler was suspended, and has yet to receive what the members reported meanwhile.
         # Move the deadline to `watch_gap` seconds from now.
         extended_since = context.now + settings.watch_gap - settings.bootstrap_limit
-        return context.update(attempt_since=extended_since).wake_by(
+        return context.update(start_attempt_since=extended_since).wake_by(
             context.now + settings.watch_gap
         )
-    if reason and context.model.attempt_taken_over and context.model.mesos.state is None:
+    if (
+        reason
+        and context.model.start_attempt_inherited
+        and context.model.mesos.master_state is None
+    ):
         # If the record was rolled back, the master lists later tasks of these members.
-        return read_state(context, needed=True)
+        return poll_master_state(context, needed=True)
     if reason:
         return _abandon_attempt(context, reason)
     all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
@@ -81,7 +90,7 @@ def finish_bootstrap(context: Context) -> Context:
     return context.update(bootstrap=BootstrapView())
 
 
-def gathering(model: Model, now: float) -> bool:
+def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
     """Return whether offers are wanted to bootstrap a cluster, or to restore one from a backup."""
     record = model.record
     if record.members or not model.store.loaded:
@@ -91,7 +100,7 @@ def gathering(model: Model, now: float) -> bool:
             # Offers may show that the agents of lost members are back, with their data.
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
-        return launching and now >= model.restoring.again_at
+        return launching and now >= model.restore_view.retry_at
     if record.unended_backups or (model.backups.failures and wait_for_target(model, now)):
         return False
     return awaits(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
@@ -107,12 +116,14 @@ def _collect_offers(context: Context) -> Context:
         return context.wake_by(model.bootstrap.retry_at)
     settings = model.settings
     size = model.record.target_size
-    capacity = room(model, size, now)
+    capacity = count_placeable_members(model, size, now)
     if not capacity:
         # `plan_offers` declines the offers that are not needed.
         return context.update_bootstrap(holding_since=None)
     if capacity == size:
-        return _launch_new_generation(context, places_for(model, usable(model, now), size, now))
+        return _launch_new_generation(
+            context, places_for(model, usable_offers(model, now), size, now)
+        )
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and
     # would then be below the limit when the timer fires.
@@ -135,10 +146,10 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
     model = context.model
     settings = context.model.settings
     shortfalls = model.bootstrap.shortfalls + 1
-    max_delay = doubling(
+    max_delay = exponential_backoff(
         settings.gather_again, max(settings.gather_again, settings.refuse), shortfalls
     )
-    retry_at = context.now + apart(
+    retry_at = context.now + deterministic_jitter(
         max_delay, model.record.framework_id, model.record.epoch, shortfalls
     )
     return context.update_bootstrap(
@@ -149,7 +160,7 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
 def _too_few_offers_reason(model: Model, capacity: int, now: float) -> Reason:
     """Return the reason that reports that offers were enough for only `capacity` members."""
     size = model.record.target_size
-    excluded_agents = tally(excluded(model, size, now))
+    excluded_agents = describe_exclusions(excluded_agent_reasons(model, size, now))
     return Reason(Code.TOO_FEW_OFFERS, placed=capacity, size=size, excluded=excluded_agents)
 
 
@@ -159,9 +170,11 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
     Mesos offers all of the remaining quota on one agent if it can, so the members never get offers
     of several agents.
     """
-    offered = sums(r for held in model.offers.values() for r in held.offer.resources)
+    offered = resource_totals(r for held in model.offers.values() for r in held.offer.resources)
     amounts = {"cpus": offered.cpus, "mem": offered.mem, "disk": offered.disk}
-    remaining_quota = model.mesos.state.quota_left if model.mesos.state is not None else {}
+    remaining_quota = (
+        model.mesos.master_state.quota_left if model.mesos.master_state is not None else {}
+    )
     for name, amount in amounts.items():
         if amount and name in remaining_quota and round(remaining_quota[name] * 1000) == amount:
             role = model.settings.role
@@ -172,16 +185,16 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
             return
 
 
-def _launch_new_generation(context: Context, places: tuple[Place, ...]) -> Context:
+def _launch_new_generation(context: Context, places: tuple[Placement, ...]) -> Context:
     """Save all members of a new generation in the record, and launch them."""
     generation = context.model.record.next_generation
-    return launch_gang(context, places, generation, generation=generation).wake_by(
+    return launch_members_together(context, places, generation, generation=generation).wake_by(
         context.now + context.model.settings.bootstrap_limit
     )
 
 
-def launch_gang(
-    context: Context, places: tuple[Place, ...], member_generation: int, **record_changes: Any
+def launch_members_together(
+    context: Context, places: tuple[Placement, ...], member_generation: int, **record_changes: Any
 ) -> Context:
     """Save a new member for each of `places` in the record, and launch them all together.
 
@@ -204,7 +217,7 @@ def launch_gang(
         next_member=record.next_member + len(members),
         **record_changes,
     )
-    by_offer_ids: dict[tuple[str, ...], list[tuple[Member, Place]]] = {}
+    by_offer_ids: dict[tuple[str, ...], list[tuple[Member, Placement]]] = {}
     for member, place in zip(members, places, strict=True):
         by_offer_ids.setdefault(place.offer_ids, []).append((member, place))
     launches: list[Command] = [
@@ -220,13 +233,13 @@ def launch_gang(
         record=record,
         offers={i: held for i, held in model.offers.items() if i not in used_offer_ids},
         bootstrap=evolve(model.bootstrap, holding_since=None, shortfalls=0),
-        attempt_since=context.now,
-        attempt_taken_over=False,
+        start_attempt_since=context.now,
+        start_attempt_inherited=False,
         counters=evolve(counters, launched=counters.launched + len(members)),
     ).emit(*launches)
 
 
-def hopeless(model: Model, now: float) -> Reason | None:
+def reason_to_abandon_bootstrap(model: Model, now: float) -> Reason | None:
     """Return why the current bootstrap attempt must be abandoned, or None if it must be kept.
 
     Abandoning it loses no data.  Without a quorum of started members, the cluster never
@@ -239,16 +252,16 @@ def hopeless(model: Model, now: float) -> Reason | None:
     size = len(record.members)
     if sum(_may_have_served_unobserved(model, m) for m in record.members) >= quorum(size):
         return None
-    if all(model.ended(m) for m in record.members):
+    if all(model.has_exited(m) for m in record.members):
         return Reason(Code.ALL_MEMBERS_DIED)
     started = sum(m.step in (Step.JOINING, Step.VOTER) for m in record.members)
     if started >= quorum(size):
         return None
-    launching = sum(m.step is Step.LAUNCHING and not model.ended(m) for m in record.members)
+    launching = sum(m.step is Step.LAUNCHING and not model.has_exited(m) for m in record.members)
     if started + launching < quorum(size):
         return Reason(Code.TOO_FEW_STARTED, started=started, size=size)
     timeout = model.settings.bootstrap_limit
-    if now >= model.attempt_since + timeout:
+    if now >= model.start_attempt_since + timeout:
         return Reason(Code.START_TIMEOUT, started=started, size=size, seconds=timeout)
     return None
 
@@ -256,11 +269,11 @@ def hopeless(model: Model, now: float) -> Reason | None:
 def _has_quorum_left(model: Model) -> bool:
     """Return whether the cluster has served, or its remaining members can still form a quorum."""
     members = model.record.members
-    unreachable_tasks = model.out_of_reach.keys()
+    unreachable_tasks = model.unreachable_since.keys()
     remaining = [
         m
         for m in members
-        if not model.ended(m) and unreachable_tasks.isdisjoint(t.id for t in m.tasks)
+        if not model.has_exited(m) and unreachable_tasks.isdisjoint(t.id for t in m.tasks)
     ]
     return model.record.served or len(remaining) >= quorum(len(members))
 
@@ -277,7 +290,7 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
         return True
     # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
     # and does not know the task, the task was never launched.
-    return model.attempt_taken_over and not states.isdisjoint(MAY_RUN)
+    return model.start_attempt_inherited and not states.isdisjoint(MAY_RUN)
 
 
 def _exited_unobserved(model: Model, member: Member) -> bool:
@@ -287,8 +300,8 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
     That happens in a power cut.  The member may have data even so, because etcd accepts writes a
     moment before its executor reports that it serves.
     """
-    return model.attempt_taken_over and any(
-        status.silent_end
+    return model.start_attempt_inherited and any(
+        status.failure_reported_by_agent
         or status.state is TaskState.GONE_BY_OPERATOR
         or (status.state is TaskState.GONE and _volume_exists(model, member))
         or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
@@ -298,7 +311,7 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
 
 def _volume_exists(model: Model, member: Member) -> bool:
     """Return whether an agent has the member's volume, which shows that Mesos got the launch."""
-    agents = model.mesos.state.idle_volumes if model.mesos.state is not None else ()
+    agents = model.mesos.master_state.idle_volumes if model.mesos.master_state is not None else ()
     own_volume_id = model.record.claim_of(member.name).volume_id
     return any(volume_id(volume) == own_volume_id for agent in agents for volume in agent.resources)
 
@@ -311,35 +324,37 @@ def _treat_as_served(context: Context) -> Context:
     model = context.model
     framework_id = context.model.record.framework_id
     members = tuple(
-        evolve(advance(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(framework_id))
+        evolve(advance_member(m, "started"), sandbox=m.sandbox or m.tasks[-1].sandbox(framework_id))
         if _may_have_served_unobserved(model, m)
         else m
         for m in model.record.members
     )
-    return context.update_record(served=True, members=members).wake_by(context.now + SOON)
+    return context.update_record(served=True, members=members).wake_by(
+        context.now + NEXT_STEP_DELAY
+    )
 
 
 def _abandon_attempt(context: Context, reason: Reason) -> Context:
     """Save that the bootstrap attempt is abandoned.  Its tasks are killed only after that."""
     model = context.model
     exit_reasons = [
-        of_an_end(member.name, status)
+        member_death_reason(member.name, status)
         for member in model.record.members
         for task in member.tasks
         if (status := model.tasks.get(task.id)) is not None and status.dead
     ]
     context = context.update_bootstrap(last_failure=(reason, *exit_reasons[:1]))
-    agent_failures = back_off_from_failed(model, context.now)
-    members = tuple(advance(m, "removal_begun") for m in model.record.members)
+    agent_failures = back_off_from_failed_agents(model, context.now)
+    members = tuple(advance_member(m, "removal_begun") for m in model.record.members)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
     return _finish_abandoning(context)
 
 
-def back_off_from_failed(model: Model, now: float) -> Mapping[str, AgentFailures]:
+def back_off_from_failed_agents(model: Model, now: float) -> Mapping[str, AgentFailures]:
     """Return `agent_failures` plus the agents on which a new member exited or never started."""
     ports_by_agent: dict[str, frozenset[int]] = {}
     for member in model.record.members:
-        if model.ended(member) or member.step is Step.LAUNCHING:
+        if model.has_exited(member) or member.step is Step.LAUNCHING:
             other_ports = ports_by_agent.get(member.agent_id, frozenset())
             ports_by_agent[member.agent_id] = other_ports | member.ports
     return back_off_from(model.agent_failures, ports_by_agent, Failure.LAUNCH, model.settings, now)
@@ -352,26 +367,26 @@ def _finish_abandoning(context: Context) -> Context:
     one, and they are killed when they return.
     """
     model = context.model
-    if not nobody_vouched_for(model):
+    if not all_tasks_dead_or_unreachable(model):
         return context
     attempts = model.record.failed_attempts + 1
     settings = model.settings
-    delay = doubling(settings.retry_first, settings.retry_most, attempts)
+    delay = exponential_backoff(settings.retry_first, settings.retry_most, attempts)
     task_ids = [task.id for member in model.record.members for task in member.tasks]
     return (
-        leave_volumes(context, model.record.members, disposable=True)
+        retire_volumes(context, model.record.members, disposable=True)
         .update_record(members=(), failed_attempts=attempts, cluster_id="")
         .update_bootstrap(retry_at=context.now + delay)
         .update(
-            views={},
-            terms=Terms(),
-            kills=without(model.kills, *task_ids),
+            member_views={},
+            terms=TermHistory(),
+            pending_kills=without(model.pending_kills, *task_ids),
         )
         .wake_by(context.now + delay)
     )
 
 
-def nobody_vouched_for(model: Model) -> bool:
+def all_tasks_dead_or_unreachable(model: Model) -> bool:
     """Return whether Mesos reports every task of every member as dead or unreachable."""
     statuses = [model.tasks.get(task.id) for m in model.record.members for task in m.tasks]
-    return all(status is not None and (status.dead or status.out_of_reach) for status in statuses)
+    return all(status is not None and (status.dead or status.unreachable) for status in statuses)

@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.departure import may_leave
-from etcdmesos.cluster.membership.removal import forget
+from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import learner_timeout
-from etcdmesos.cluster.migration.failures import forget_failures
+from etcdmesos.cluster.migration.failures import reset_failed_learners
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
@@ -30,8 +30,8 @@ from etcdmesos.cluster.state.commands import (
     PromoteLearner,
 )
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.placement import Place
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Step
+from etcdmesos.cluster.state.placement import Placement
+from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Step
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.etcd.members import ListedMember, MemberList
 
@@ -40,7 +40,7 @@ MAX_ADD_ATTEMPTS = 4
 
 
 def continue_change(
-    context: Context, change: Change, listing: MemberList, state: Assessment
+    context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
     """Complete the saved `change` if etcd's member list shows it, or else request it from etcd."""
     return _CONTINUE_BY_KIND[change.kind](context, change, listing, state)
@@ -48,13 +48,13 @@ def continue_change(
 
 def request_member_list(context: Context, state: Assessment) -> Context:
     """Request etcd's member list from a member that serves."""
-    return context.ask(ListMembers(**_member_to_contact(context.model, state).reached))
+    return context.ask(ListMembers(**_member_to_contact(context.model, state).connection_args))
 
 
 def request_add_learner(context: Context, member: Member, state: Assessment) -> Context:
     """Ask etcd to add `member` as a learner.  The member must already be in the record."""
     contact = _member_to_contact(context.model, state)
-    command = AddLearner(member=member.name, peer_url=member.peer_url, **contact.reached)
+    command = AddLearner(member=member.name, peer_url=member.peer_url, **contact.connection_args)
     return context.ask(command)
 
 
@@ -69,18 +69,20 @@ def _member_to_contact(model: Model, state: Assessment) -> Member:
 
 
 def _continue_addition(
-    context: Context, change: Change, listing: MemberList, state: Assessment
+    context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
     """Launch the learner once etcd lists it.  Abandon it if it can no longer be launched."""
     model = context.model
     member = model.record.member(change.member)
     assert member is not None
-    entry = listing.at(member.peer_url)
+    entry = listing.by_peer_url(member.peer_url)
     if entry is not None and not entry.learner:
-        return forget(context.update(places={}), member)  # another member has this address
+        return remove_from_record(
+            context.update(placements={}), member
+        )  # another member has this address
     if member.outside is not None:
         return _continue_external_addition(context, member, entry, state)
-    place = model.places.get(member.name)
+    place = model.placements.get(member.name)
     can_launch = place is not None and all(i in model.offers for i in place.offer_ids)
     # The cluster may have switched to a newer version, or grown, since the change was decided.
     can_launch = can_launch and launch_blocker(model) is None
@@ -90,11 +92,11 @@ def _continue_addition(
         # etcd lists a learner that cannot be launched, so the addition becomes a removal.
         removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
         context = context.update_record(change=removal).update_member(
-            advance(evolve(member, id=entry.id), "removal_begun")
+            advance_member(evolve(member, id=entry.id), "removal_begun")
         )
-        return _continue_removal(context.update(places={}), removal, listing, state)
+        return _continue_removal(context.update(placements={}), removal, listing, state)
     if not can_launch or model.membership.failures >= MAX_ADD_ATTEMPTS:
-        return forget(context.update(places={}), member)
+        return remove_from_record(context.update(placements={}), member)
     return request_add_learner(context, member, state)
 
 
@@ -103,25 +105,27 @@ def _continue_external_addition(
 ) -> Context:
     """Complete adding an external learner once etcd lists it.  The operator then starts it."""
     if entry is not None:
-        member = advance(evolve(member, id=entry.id), "launched")
+        member = advance_member(evolve(member, id=entry.id), "launched")
         joined = context.update_record(change=None).update_member(member)
         return joined.update(joining_since={member.name: context.now})
     if context.model.membership.failures >= MAX_ADD_ATTEMPTS:
-        return forget(context, member)
+        return remove_from_record(context, member)
     return request_add_learner(context, member, state)
 
 
-def _launch_learner(context: Context, member: Member, place: Place, listing: MemberList) -> Context:
+def _launch_learner(
+    context: Context, member: Member, place: Placement, listing: MemberList
+) -> Context:
     """Launch the task of a learner that etcd has added, which completes the change."""
     model = context.model
     launch_config = current_launch_config(model.record, model.settings)
     member = with_task(member, place, model.unix_time(context.now), launch_config)
-    member = advance(member, "launched")
+    member = advance_member(member, "launched")
     record = evolve(model.record.with_member(member), change=None)
     counters = model.counters
     return context.update(
         record=record,
-        places={},
+        placements={},
         offers=without(model.offers, *place.offer_ids),
         joining_since={member.name: context.now},
         counters=evolve(counters, launched=counters.launched + 1),
@@ -134,42 +138,42 @@ def _launch_learner(context: Context, member: Member, place: Place, listing: Mem
 
 
 def _continue_promotion(
-    context: Context, change: Change, listing: MemberList, state: Assessment
+    context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
     """Complete a promotion once etcd lists a voter, or retry it unless the learner failed."""
     model = context.model
     member = model.record.member(change.member)
-    entry = listing.entry(change.id)
+    entry = listing.by_id(change.id)
     if member is None or entry is None:
         return context.update_record(change=None)
     if not entry.learner:
-        promoted = advance(member, "seen_voting")
-        view = evolve(model.view(member.name), probe_at=context.now)
-        attempts = evolve(model.attempts, last_failure=())
+        promoted = advance_member(member, "seen_voting")
+        view = evolve(model.member_view(member.name), next_probe_at=context.now)
+        attempts = evolve(model.add_attempts, last_failure=())
         return (
-            forget_failures(context)
+            reset_failed_learners(context)
             .update_record(change=None)
             .update_member(promoted)
-            .update(views={**model.views, member.name: view}, attempts=attempts)
+            .update(member_views={**model.member_views, member.name: view}, add_attempts=attempts)
         )
     since = model.joining_since.get(member.name, context.now)
     timed_out = context.now - since >= learner_timeout(model)
     if timed_out or reason_to_replace(model, member, context.now):
         return context.update_record(change=None)  # the next step removes it
     contact = _member_to_contact(model, state)
-    return context.ask(PromoteLearner(member=member.name, id=entry.id, **contact.reached))
+    return context.ask(PromoteLearner(member=member.name, id=entry.id, **contact.connection_args))
 
 
 def _continue_removal(
-    context: Context, change: Change, listing: MemberList, state: Assessment
+    context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
     """Complete a removal once etcd no longer lists the member.  Until then retry, while safe."""
     model = context.model
-    entry = listing.entry(change.id)
+    entry = listing.by_id(change.id)
     member = model.record.member(change.member)
     if entry is None:
         if member is not None:
-            return forget(context, member)
+            return remove_from_record(context, member)
         return context.update_record(change=None)
     if not gate.allows(model, RemoveFromCluster(entry), context.now):
         # The quorum needs this member, or another member must be removed first.
@@ -187,11 +191,11 @@ def _cancel_removal(context: Context, member: Member | None) -> Context:
     context = context.update_record(change=None)
     if member is None or member.step is not Step.REMOVING:
         return context
-    return context.update_member(advance(member, "removal_given_up"))
+    return context.update_member(advance_member(member, "removal_given_up"))
 
 
 _CONTINUE_BY_KIND: Mapping[
-    ChangeKind, Callable[[Context, Change, MemberList, Assessment], Context]
+    ChangeKind, Callable[[Context, MembershipChange, MemberList, Assessment], Context]
 ] = {
     ChangeKind.ADD: _continue_addition,
     ChangeKind.PROMOTE: _continue_promotion,

@@ -24,7 +24,7 @@ from etcdmesos.cluster.state.record import (
     Role,
 )
 
-WHY = {
+LEAVING_EXPLANATIONS = {
     BY_OPERATOR: "the operator requested it",
     BY_ROLLOUT: "it does not match the current flags",
     BY_MAINTENANCE: "its machine is scheduled for maintenance",
@@ -35,12 +35,12 @@ WHY = {
 """This maps each value of `Member.leaving` to a clause that explains it to operators."""
 
 
-def leaving(record: Record) -> tuple[Member, ...]:
+def leaving_voters(record: Record) -> tuple[Member, ...]:
     """Return the voters that are marked for replacement."""
     return tuple([m for m in record.members if m.leaving and m.role is Role.VOTER])
 
 
-def departing(record: Record) -> str:
+def member_in_planned_removal(record: Record) -> str:
     """Return the name of the healthy member that is being removed, or "" if there is none.
 
     Its etcd may exit before the answer to the removal arrives, which is not a failure.
@@ -55,7 +55,7 @@ def max_members(record: Record) -> int:
 
     While the cluster moves out of Mesos, the additional member is an external one.
     """
-    replacing = any(m.leaves_alone or m.outside is not None for m in leaving(record))
+    replacing = any(m.leaves_individually or m.outside is not None for m in leaving_voters(record))
     external_joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
     return record.target_size + (replacing or external_joining)
 
@@ -80,10 +80,12 @@ def may_leave(record: Record, member: Member) -> bool:
     return bool(member.leaving) or (member.outside is None and voters_on_mesos > 1)
 
 
-def why(model: Model, member: Member) -> Reason:
+def departure_reason(model: Model, member: Member) -> Reason:
     """Return why the healthy `member` is removed: it was replaced, or the cluster is too large."""
     if member.leaving:
         return Reason(
-            Code.MEMBER_TO_REPLACE, member=member.name, said=WHY.get(member.leaving, member.leaving)
+            Code.MEMBER_TO_REPLACE,
+            member=member.name,
+            said=LEAVING_EXPLANATIONS.get(member.leaving, member.leaving),
         )
     return Reason(Code.MEMBERS_TOO_MANY, size=model.record.target_size)

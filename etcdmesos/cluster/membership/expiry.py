@@ -14,19 +14,25 @@ from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.safety.expiry import recovery_blocker
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_EXPIRY, BY_OPERATOR, Member
-from etcdmesos.etcd.errors import distrusts
+from etcdmesos.etcd.errors import is_certificate_error
 
 
-def restart_expired(context: Context) -> Context:
+def restart_expired_members(context: Context) -> Context:
     """Save the restart of the next expired voter, and kill its task.  `relaunch.py` restarts it."""
     model = context.model
     now = context.now
     for member in model.record.members:
-        if member.renewal == BY_EXPIRY and answers(model, member) and not model.ending(member):
+        if (
+            member.renewal == BY_EXPIRY
+            and answers(model, member)
+            and not model.is_being_killed(member)
+        ):
             # An earlier scheduler saved the restart, and this one could renew the certificate.
             context = context.update_member(evolve(member, renewal=""))
     for member in expired_voters(model, now):
-        if not model.ending(member) and gate.allows(model, StopTask.of(member.tasks[-1]), now):
+        if not model.is_being_killed(member) and gate.allows(
+            model, StopTask.of(member.tasks[-1]), now
+        ):
             marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
             return stop_for_restart(context.update_member(marked), marked)
     return context
@@ -43,10 +49,10 @@ def allow_interruption(context: Context, member: Member) -> Context:
 def certificate_blocker(model: Model, now: float) -> Reason | None:
     """Return the certificate problem for which a restart or rollout would wait forever, or None."""
     for member in voters(model.record):
-        refusal = model.view(member.name).refusal
+        refusal = model.member_view(member.name).refusal
         if expired_at(model, member, now) is not None:
             if (reason := recovery_blocker(model, member, now)) is not None:
                 return reason
-        elif refuses_status(model, member) and distrusts(refusal):
+        elif refuses_status(model, member) and is_certificate_error(refusal):
             return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=refusal)
     return None

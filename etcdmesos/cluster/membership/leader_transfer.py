@@ -15,14 +15,14 @@ from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.commands import Command, MoveLeader
 from etcdmesos.cluster.state.events import CommandDone
-from etcdmesos.cluster.state.model import Context, HandoverView, Model
+from etcdmesos.cluster.state.model import Context, LeaderTransferView, Model
 from etcdmesos.cluster.state.record import Member, Step
 
 MAX_TRANSFER_ATTEMPTS = 3
 """After this many failed transfers the leader is stopped anyway, and the others elect a new one."""
 
 
-def successor(model: Model, state: Assessment, now: float) -> Member | None:
+def best_successor(model: Model, state: Assessment, now: float) -> Member | None:
     """Return the best follower to become the leader, or None if no follower can lead."""
     return next(iter(ranked_successors(model, state, now)), None)
 
@@ -43,13 +43,17 @@ def ranked_successors(model: Model, state: Assessment, now: float) -> list[Membe
     ]
     return sorted(
         followers,
-        key=lambda m: (bool(m.leaving), model.view(m.name).disk.slow, -_applied_index(model, m)),
+        key=lambda m: (
+            bool(m.leaving),
+            model.member_view(m.name).disk.slow,
+            -_applied_index(model, m),
+        ),
     )
 
 
 def _applied_index(model: Model, member: Member) -> int:
     """Return the member's last known applied index, or 0 if it has not answered."""
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     return latest.applied_index if latest is not None else 0
 
 
@@ -59,15 +63,15 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
     if not state.serving:
         return refusal("the cluster is not serving, so it has no leader")
     if model.under_way(MoveLeader):
-        return refusal(f"leadership is already being moved to {model.handover.member}")
+        return refusal(f"leadership is already being moved to {model.leader_transfer.member}")
     if all(member.id != state.leader for member in model.record.members):
         return refusal("cannot move leadership from a member that this scheduler did not add")
     if not name:
-        has_successor = successor(model, state, now) is not None
+        has_successor = best_successor(model, state, now) is not None
         return None if has_successor else refusal("no other member can become the leader")
     member = model.record.member(name)
     if member is None:
-        return refusal(model.record.unknown(name))
+        return refusal(model.record.unknown_member_blocker(name))
     if member.id == state.leader:
         return refusal(f"{name} is already the leader")
     if name not in state.agreeing or member.step is Step.REMOVING:
@@ -77,12 +81,12 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
     return None
 
 
-def hand_over(context: Context, state: Assessment, member: Member) -> Context:
+def transfer_leadership(context: Context, state: Assessment, member: Member) -> Context:
     """Ask the current leader to transfer its leadership to `member`.  No other member can."""
     leader = next(m for m in context.model.record.members if m.id == state.leader)
-    view = evolve(context.model.handover, member=member.name)
-    command = MoveLeader(member=member.name, id=member.id, **leader.reached)
-    return context.update(handover=view).ask(command)
+    view = evolve(context.model.leader_transfer, member=member.name)
+    command = MoveLeader(member=member.name, id=member.id, **leader.connection_args)
+    return context.update(leader_transfer=view).ask(command)
 
 
 def transfer_leadership_before_stop(
@@ -93,26 +97,31 @@ def transfer_leadership_before_stop(
     Return the context if the caller must wait for a transfer, or None if it may stop the member.
     """
     model = context.model
-    view = context.model.handover
+    view = context.model.leader_transfer
     leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
     if model.under_way(MoveLeader) or not leader_is_known:
         return context
     if member.id != state.leader or view.tries >= MAX_TRANSFER_ATTEMPTS:
         return None
-    next_leader = successor(model, state, context.now)
-    return None if next_leader is None else hand_over(context, state, next_leader)
+    next_leader = best_successor(model, state, context.now)
+    return None if next_leader is None else transfer_leadership(context, state, next_leader)
 
 
 def _all_probed_since(model: Model, state: Assessment, moment: float) -> bool:
     """Return whether every member that serves has answered a probe after `moment`."""
-    return all(model.view(name).latest_at > moment for name in state.agreeing)
+    return all(model.member_view(name).latest_at > moment for name in state.agreeing)
 
 
-def take_handover_outcome(context: Context, _command: Command) -> Context:
+def handle_leader_transfer_outcome(context: Context, _command: Command) -> Context:
     """Count a failed transfer.  After a successful one, probe all members to see which leads."""
     model = context.model
     if isinstance(context.event, CommandDone):
-        views = {name: evolve(view, probe_at=context.now) for name, view in model.views.items()}
-        return context.update(handover=HandoverView(done_at=context.now), views=views)
-    tries = model.handover.tries + 1
-    return context.update(handover=HandoverView(tries=tries))
+        views = {
+            name: evolve(view, next_probe_at=context.now)
+            for name, view in model.member_views.items()
+        }
+        return context.update(
+            leader_transfer=LeaderTransferView(done_at=context.now), member_views=views
+        )
+    tries = model.leader_transfer.tries + 1
+    return context.update(leader_transfer=LeaderTransferView(tries=tries))

@@ -15,9 +15,9 @@ from etcdmesos.cluster.queries.versions import (
 )
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store
-from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.context import with_fields
 
 _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN)
 
@@ -29,7 +29,11 @@ def plan_log_checks(context: Context) -> Context:
     entries after the check.
     """
     model = context.model
-    configured = model if model.flags is None else changed(model, {"settings": model.flags})
+    configured = (
+        model
+        if model.flag_settings is None
+        else with_fields(model, {"settings": model.flag_settings})
+    )
     blocker = version_blocker(configured)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
         return context
@@ -39,11 +43,11 @@ def plan_log_checks(context: Context) -> Context:
         if raft_log_blocker(configured, member, versions.get(member.name)) is None:
             continue
         task_id = member.tasks[-1].id
-        check_at[task_id] = model.check_log_at.get(task_id, 0.0)
+        check_at[task_id] = model.check_raft_log_at.get(task_id, 0.0)
         if context.now >= check_at[task_id]:
             check_at[task_id] = context.now + model.settings.check_log_again
             command_class = CheckV2Store if versions[member.name][:2] < NO_V2_STORE else CheckLog
             command = command_class(task_id=task_id, epoch=model.record.epoch)
-            context = context.emit(message(member, command))
+            context = context.emit(executor_message(member, command))
         context = context.wake_by(check_at[task_id])
-    return context.update(check_log_at=check_at)
+    return context.update(check_raft_log_at=check_at)

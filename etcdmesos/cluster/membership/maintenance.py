@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.placement.offered import goes_down
+from etcdmesos.cluster.placement.offered import maintenance_is_near
 from etcdmesos.cluster.state.commands import AcceptInverseOffers, ReadMaintenance
 from etcdmesos.cluster.state.events import (
     InverseOfferRescinded,
@@ -37,11 +37,11 @@ available.
 """
 
 
-def take_maintenance(context: Context) -> Context:
+def handle_maintenance_read(context: Context) -> Context:
     """Store the maintenance schedule that was read, and follow a change of the machine's clock."""
     event = event_of(context, MaintenanceRead)
     view = context.model.maintenance
-    view = evolve(view, schedule=event.machines, schedule_at=context.now)
+    view = evolve(view, schedule=event.machines, schedule_read_at=context.now)
     return _follow_clock_jump(context.update(maintenance=view), event.wall_clock)
 
 
@@ -54,8 +54,10 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     model = context.model
     if wall_clock is None or abs(wall_clock - model.settings.wall_clock) < MIN_CLOCK_JUMP_SECONDS:
         return context
-    flags = model.flags and evolve(model.flags, wall_clock=wall_clock)
-    context = context.update(settings=evolve(model.settings, wall_clock=wall_clock), flags=flags)
+    flags = model.flag_settings and evolve(model.flag_settings, wall_clock=wall_clock)
+    context = context.update(
+        settings=evolve(model.settings, wall_clock=wall_clock), flag_settings=flags
+    )
     # Shift the deadlines of former members' volumes, so that each is kept as long as was intended.
     shift = wall_clock - model.settings.wall_clock
     volumes = model.record.volumes_left
@@ -65,7 +67,7 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     return context.update_record(volumes_left=shifted) if shifted != volumes else context
 
 
-def take_inverse_offers(context: Context) -> Context:
+def handle_inverse_offers(context: Context) -> Context:
     """Store the received inverse offers, which say which agents go down and when."""
     view = context.model.maintenance
     offers = {offer.id: offer for offer in event_of(context, InverseOffersReceived).offers}
@@ -77,7 +79,9 @@ def drop_inverse_offer(context: Context) -> Context:
     """Forget an inverse offer, and read the schedule, which shows why it was rescinded."""
     view = context.model.maintenance
     offers = without(view.inverse_offers, event_of(context, InverseOfferRescinded).offer_id)
-    view = evolve(view, inverse_offers=offers, read_at=context.now, doubtful_since=context.now)
+    view = evolve(
+        view, inverse_offers=offers, next_read_at=context.now, inverse_offers_voided_at=context.now
+    )
     return context.update(maintenance=view)
 
 
@@ -90,13 +94,15 @@ def plan_maintenance(context: Context) -> Context:
     model = context.model
     view = context.model.maintenance
     unix_time = model.unix_time(context.now)
-    schedule_is_reliable = view.schedule_at >= view.doubtful_since + INVERSE_OFFER_DELAY_SECONDS
+    schedule_is_reliable = (
+        view.schedule_read_at >= view.inverse_offers_voided_at + INVERSE_OFFER_DELAY_SECONDS
+    )
     for member in model.record.members:
         windows = tuple(_maintenance_windows(model, member))
         if member.outside is None and any(
-            goes_down(model, window, unix_time) for window in windows
+            maintenance_is_near(model, window, unix_time) for window in windows
         ):
-            if not member.leaves_alone:
+            if not member.leaves_individually:
                 context = context.update_member(evolve(member, leaving=BY_MAINTENANCE))
         elif member.leaving == BY_MAINTENANCE and (windows or schedule_is_reliable):
             context = context.update_member(evolve(member, leaving=""))
@@ -115,16 +121,16 @@ def plan_maintenance(context: Context) -> Context:
 def _read_schedule(context: Context) -> Context:
     """Request the maintenance schedule if it is due, or else set a timer for that."""
     view = context.model.maintenance
-    if context.now < view.read_at:
-        return context.wake_by(view.read_at)
-    next_view = evolve(view, read_at=context.now + READ_INTERVAL_SECONDS)
+    if context.now < view.next_read_at:
+        return context.wake_by(view.next_read_at)
+    next_view = evolve(view, next_read_at=context.now + READ_INTERVAL_SECONDS)
     return context.update(maintenance=next_view).ask(ReadMaintenance())
 
 
 def _maintenance_windows(model: Model, member: Member) -> Iterator[Unavailability]:
     """Yield the downtimes of the member's machine, from the schedule and from inverse offers."""
     for machine in model.maintenance.schedule:
-        if machine.is_of(member.hostname, member.host):
+        if machine.matches_agent(member.hostname, member.host):
             yield machine.window
     for offer in model.maintenance.inverse_offers.values():
         if offer.agent_id == member.agent_id:

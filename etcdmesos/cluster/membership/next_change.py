@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from etcdmesos.cluster.backups.before_changes import backup_awaited
-from etcdmesos.cluster.corruption.comparing import disagree
+from etcdmesos.cluster.backups.before_changes import removal_backup_blocker
+from etcdmesos.cluster.corruption.comparing import members_disagree
 from etcdmesos.cluster.membership.departure import max_members
-from etcdmesos.cluster.membership.replacement import Repair, next_repair, strangers
-from etcdmesos.cluster.migration.failures import stopped
-from etcdmesos.cluster.placement.offered import excluded, places_for, usable
+from etcdmesos.cluster.membership.replacement import Repair, foreign_entries, next_repair
+from etcdmesos.cluster.migration.failures import adoption_retry_blocker
+from etcdmesos.cluster.placement.offered import excluded_agent_reasons, places_for, usable_offers
 from etcdmesos.cluster.placement.selection import avoided_at
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
@@ -22,10 +22,10 @@ from etcdmesos.cluster.queries.members import leader_ended
 from etcdmesos.cluster.queries.own_data import members_awaited, wait_for
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 
 
 @frozen(kw_only=True)
@@ -37,24 +37,26 @@ class Blocked:
     """The change can start at this time if nothing else happens.  None means that it is unknown."""
 
 
-NextChange = Repair | Place | Invitation | Blocked | None
+NextChange = Repair | Placement | Invitation | Blocked | None
 
 
 def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     """Return the membership change that is due, or None if none is needed.
 
-    The result is a `Repair` to remove or promote a member, a `Place` for a new member, an
+    The result is a `Repair` to remove or promote a member, a `Placement` for a new member, an
     `Invitation` for an external member, or `Blocked` if the change cannot start yet.
     """
-    listing = model.membership.listing
+    listing = model.membership.member_list
     if listing is not None:
         if (repair := next_repair(model, listing, state, now)) is not None:
             return repair
-        if foreign := strangers(model.record, listing):
+        if foreign := foreign_entries(model.record, listing):
             # A learner that knows only our members could not join, and the list may be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
-    if disagree(model) and (should_add_learner(model, state) or _due_invitation(model, state)):
+    if members_disagree(model) and (
+        should_add_learner(model, state) or _due_invitation(model, state)
+    ):
         return Blocked(why=Reason(Code.WAITING_FOR_EQUAL_DATA))
     if should_add_learner(model, state):
         return _place_new_learner(model, now)
@@ -68,7 +70,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     below_limit = len(model.record.members) < max_members(model.record)
     if not below_limit or learner(model.record) is not None:
         return None
-    if (reason := stopped(model)) is not None:
+    if (reason := adoption_retry_blocker(model)) is not None:
         return Blocked(why=reason)
     if (reason := launch_blocker(model)) is not None:
         # The status reports the blocker itself as a finding.
@@ -88,10 +90,10 @@ def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
     return record.move.invited
 
 
-def blocked(model: Model, now: float) -> Reason | None:
+def membership_change_blocker(model: Model, now: float) -> Reason | None:
     """Return why a needed membership change has not started, or None if none is waiting."""
     state = assess(model, now)
-    listing = model.membership.listing
+    listing = model.membership.member_list
     if model.record.change is not None or not state.serving:
         return None
     if listing is not None and (listing.refusal or listing.cluster_id != model.record.cluster_id):
@@ -99,18 +101,18 @@ def blocked(model: Model, now: float) -> Reason | None:
     if leader_ended(model, state.leader):
         return Reason(Code.WAITING_FOR_NEW_LEADER)
     change = next_change(model, state, now)
-    if isinstance(change, Place):
+    if isinstance(change, Placement):
         return Reason(Code.ADDING_MEMBER_SOON)
-    return change.why if isinstance(change, Blocked) else backup_awaited(model, now)
+    return change.why if isinstance(change, Blocked) else removal_backup_blocker(model, now)
 
 
-def _place_new_learner(model: Model, now: float) -> Place | Blocked:
+def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
     """Return the placement for the next learner, or why there is none yet."""
-    attempts = model.attempts
+    attempts = model.add_attempts
     if now < attempts.until:
         backoff = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
         return Blocked(why=backoff, until=attempts.until)
-    places = places_for(model, usable(model, now), 1, now)
+    places = places_for(model, usable_offers(model, now), 1, now)
     if not places:
         return Blocked(why=_no_placement_reason(model, now))
     if places[0].agent_id in avoided_at(model.agent_failures, now):
@@ -125,10 +127,10 @@ def _place_new_learner(model: Model, now: float) -> Place | Blocked:
 
 def _no_placement_reason(model: Model, now: float) -> Reason:
     """Return why no offer can be used for a new member."""
-    excluded_agents = tally(excluded(model, 1, now))
-    if model.agents_of_the_past():
+    excluded_agents = describe_exclusions(excluded_agent_reasons(model, 1, now))
+    if model.agents_with_former_members():
         # An agent gets no new member while the task of a former member may still run there.
-        tasks = tuple(sorted(model.kills))
+        tasks = tuple(sorted(model.pending_kills))
         return Reason(Code.WAITING_FOR_OLD_TASKS, tasks=tasks, excluded=excluded_agents)
     return Reason(Code.WAITING_FOR_ROOM, excluded=excluded_agents)
 
@@ -142,5 +144,5 @@ def should_add_learner(model: Model, state: Assessment) -> bool:
         and learner(record) is None
         and len(state.agreeing) >= len(record.members)
         and launch_blocker(model) is None
-        and stopped(model) is None
+        and adoption_retry_blocker(model) is None
     )

@@ -42,13 +42,13 @@ def next_member_to_stop(model: Model, state: Assessment, now: float) -> Member |
     """Return the next voter to stop for a planned restart, or None if none may be stopped now."""
     record = model.record
     marked = [m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)]
-    member = next(iter(in_turn(marked, state)), None)
-    if member is None or model.ending(member) or model.ended(member):
+    member = next(iter(in_restart_order(marked, state)), None)
+    if member is None or model.is_being_killed(member) or model.has_exited(member):
         return None
     return member if gate.allows(model, StopTask.of(member.tasks[-1]), now) else None
 
 
-def in_turn(members: Iterable[Member], state: Assessment) -> list[Member]:
+def in_restart_order(members: Iterable[Member], state: Assessment) -> list[Member]:
     """Sort `members` in the order in which they are changed: oldest first, and the leader last."""
     return sorted(members, key=lambda member: (member.id == state.leader, member.number))
 

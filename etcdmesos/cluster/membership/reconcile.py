@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.before_changes import wait_for_backup, wait_no_more
+from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
 from etcdmesos.cluster.corruption.comparing import compare_before_adding
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.changes import (
     continue_change,
     request_add_learner,
@@ -21,9 +21,9 @@ from etcdmesos.cluster.membership.changes import (
 from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
 from etcdmesos.cluster.membership.next_change import Blocked, next_change, should_add_learner
 from etcdmesos.cluster.membership.planned_restart import next_member_to_stop, stop_for_restart
-from etcdmesos.cluster.membership.removal import forget
+from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
-from etcdmesos.cluster.migration.members import outsider
+from etcdmesos.cluster.migration.members import new_external_member
 from etcdmesos.cluster.queries.health import (
     Assessment,
     assess,
@@ -37,12 +37,12 @@ from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
-from etcdmesos.cluster.state.model import Context, HandoverView, Model, without
-from etcdmesos.cluster.state.placement import Place
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Step
+from etcdmesos.cluster.state.model import Context, LeaderTransferView, Model, without
+from etcdmesos.cluster.state.placement import Placement
+from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Step
 from etcdmesos.cluster.tasks.launch import new_learner
 from etcdmesos.etcd.members import MemberList
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_membership(context: Context) -> Context:
@@ -56,7 +56,7 @@ def plan_membership(context: Context) -> Context:
     if old_change == new_change and not member_removed:
         return planned
     # The end of a change is saved before the next one begins.
-    planned = planned.wake_by(context.now + SOON) if new_change is None else planned
+    planned = planned.wake_by(context.now + NEXT_STEP_DELAY) if new_change is None else planned
     return planned.check_again()
 
 
@@ -78,18 +78,24 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     """
     model = context.model
     now = context.now
-    previous = context.model.apart_since
+    previous = context.model.disconnected_since
     if not state.serving and electing(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
         answering = previous.keys() - silent
-        return context.update(apart_since=without(previous, *answering)) if answering else context
+        return (
+            context.update(disconnected_since=without(previous, *answering))
+            if answering
+            else context
+        )
     probe_timeout = model.settings.probe_patience  # a silent member is noticed only after this
     cut_off_since = {
         m.name: previous.get(m.name, now - min(silent_for(model, m, now), probe_timeout))
         for m in voters(model.record)
         if state.serving and not serves_others(m, state) and not refuses_status(model, m)
     }
-    return context if cut_off_since == previous else context.update(apart_since=cut_off_since)
+    return (
+        context if cut_off_since == previous else context.update(disconnected_since=cut_off_since)
+    )
 
 
 def _next_step(context: Context, state: Assessment) -> Context:
@@ -104,12 +110,12 @@ def _next_step(context: Context, state: Assessment) -> Context:
         return context
     if leader_ended(model, state.leader):
         return context  # followers would forward requests to the dead leader, and never answer
-    if context.now < view.ask_at:
-        return context.wake_by(view.ask_at)
-    listing = view.listing
-    if listing is None or context.now >= view.look_at:
+    if context.now < view.next_request_at:
+        return context.wake_by(view.next_request_at)
+    listing = view.member_list
+    if listing is None or context.now >= view.next_list_at:
         return request_member_list(context, state)
-    context = context.wake_by(view.look_at)
+    context = context.wake_by(view.next_list_at)
     if listing.cluster_id != model.record.cluster_id:
         return context  # the list is another cluster's, which the status reports
     change = model.record.change
@@ -132,12 +138,12 @@ def _next_step(context: Context, state: Assessment) -> Context:
             return transferring
     if not (isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming)):
         # This change needs no backup first.  Stop waiting for one, unless a rollout needs it.
-        context = context if model.record.rollout is not None else wait_no_more(context)
+        context = context if model.record.rollout is not None else reset_backup_wait(context)
     elif upcoming.member is not None:
         context, must_wait = wait_for_backup(context, upcoming.member, state)
         if must_wait:
             return context
-    if isinstance(upcoming, Place | Invitation):
+    if isinstance(upcoming, Placement | Invitation):
         # A new member copies the leader's data, so first check that the members' data is equal.
         context, must_wait = compare_before_adding(context)
         if must_wait:
@@ -145,7 +151,7 @@ def _next_step(context: Context, state: Assessment) -> Context:
     match upcoming:
         case Repair():
             return _start_repair(context, upcoming)
-        case Place():
+        case Placement():
             return _add_learner(context, upcoming, state)
         case Invitation():
             return _add_external_learner(context, upcoming, state)
@@ -168,7 +174,7 @@ def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
         and member is not None
         and member.step is Step.VOTER
         and not (repair.planned or member.corrupt)
-        and not model.ended(member)
+        and not model.has_exited(member)
     )
 
 
@@ -179,12 +185,12 @@ def _list_may_be_shorter(model: Model, state: Assessment, now: float) -> bool:
     the record's voters serve for a quorum, and all the others are dead or silent.
     """
     other_voters = [m for m in voters(model.record) if m.name not in state.agreeing]
-    others_are_down = all(model.ended(m) or silent_for(model, m, now) for m in other_voters)
+    others_are_down = all(model.has_exited(m) or silent_for(model, m, now) for m in other_voters)
     return bool(state.agreeing) and others_are_down and progressing(model, now)
 
 
 def _forget_unlisted_members(
-    context: Context, change: Change | None, listing: MemberList, state: Assessment
+    context: Context, change: MembershipChange | None, listing: MemberList, state: Assessment
 ) -> Context:
     """Remove from the record the members that etcd does not list, while no quorum seems to serve.
 
@@ -192,11 +198,11 @@ def _forget_unlisted_members(
     """
     if change is not None and change.kind is ChangeKind.ADD:
         newcomer = context.model.record.member(change.member)
-        if newcomer is None or listing.at(newcomer.peer_url) is not None:
+        if newcomer is None or listing.by_peer_url(newcomer.peer_url) is not None:
             return context
-        return forget(context.update(places={}), newcomer)
+        return remove_from_record(context.update(placements={}), newcomer)
     if change is not None:
-        removal_done = change.kind is ChangeKind.REMOVE and listing.entry(change.id) is None
+        removal_done = change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None
         promotion_blocks_cleanup = change.kind is ChangeKind.PROMOTE and unlisted_member_removal(
             context.model.record, listing
         )
@@ -209,17 +215,17 @@ def _forget_unlisted_members(
     return context if repair is None else _start_repair(context, repair)
 
 
-def place_wanted(model: Model, now: float) -> bool:
+def wants_offers_for_new_member(model: Model, now: float) -> bool:
     """Return whether an offer would be used at once for a new member.
 
     Offers are not requested earlier, because other frameworks cannot use what this one holds.
     """
     phase_allows_adding = model.phase in ("healthy", "degraded", "reconfiguring")
-    if model.pause(now) is not None:
+    if model.active_pause(now) is not None:
         return False
     return (
         phase_allows_adding
-        and now >= model.attempts.until
+        and now >= model.add_attempts.until
         and should_add_learner(model, assess(model, now))
     )
 
@@ -227,7 +233,7 @@ def place_wanted(model: Model, now: float) -> bool:
 def _start_repair(context: Context, repair: Repair) -> Context:
     """Save a removal or promotion in the record as the current change, and request it."""
     record = context.model.record
-    change = Change(
+    change = MembershipChange(
         kind=repair.kind,
         member=repair.member.name if repair.member else "",
         id=repair.id,
@@ -236,27 +242,29 @@ def _start_repair(context: Context, repair: Repair) -> Context:
     )
     context = context.update_record(change=change)
     if repair.member is not None and repair.kind is ChangeKind.REMOVE:
-        context = context.update_member(advance(repair.member, "removal_begun"))
+        context = context.update_member(advance_member(repair.member, "removal_begun"))
     view = evolve(context.model.membership, failures=0, failure="", unsettled_since=None)
-    context = context.update(membership=view, handover=HandoverView())
-    listing = view.listing
+    context = context.update(membership=view, leader_transfer=LeaderTransferView())
+    listing = view.member_list
     assert listing is not None
     return continue_change(context, change, listing, assess(context.model, context.now))
 
 
-def _add_learner(context: Context, place: Place, state: Assessment) -> Context:
+def _add_learner(context: Context, place: Placement, state: Assessment) -> Context:
     """Start adding a new learner that will run at `place`."""
     model = context.model
     record = context.model.record
     member = new_learner(place, record.next_member, record.generation, model.settings)
     member = with_launch_tls(member, record, model.settings)
     context = context.update_record(next_member=record.next_member + 1)
-    return _start_addition(context.update(places={member.name: place}), member, state)
+    return _start_addition(context.update(placements={member.name: place}), member, state)
 
 
 def _add_external_learner(context: Context, invitation: Invitation, state: Assessment) -> Context:
     """Start adding an external learner, whose etcd the operator will start."""
-    member = outsider(invitation.name, (invitation.peer_url,), context.model.record.generation)
+    member = new_external_member(
+        invitation.name, (invitation.peer_url,), context.model.record.generation
+    )
     return _start_addition(context.update_move(invited=None), member, state)
 
 
@@ -264,7 +272,7 @@ def _start_addition(context: Context, member: Member, state: Assessment) -> Cont
     """Save `member` and its addition in the record, and ask etcd to add it."""
     model = context.model
     record = context.model.record
-    change = Change(kind=ChangeKind.ADD, member=member.name, generation=record.generation)
+    change = MembershipChange(kind=ChangeKind.ADD, member=member.name, generation=record.generation)
     context = context.update_record(members=(*record.members, member), change=change).update(
         membership=evolve(model.membership, failures=0, failure="", unsettled_since=None)
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.schedule import plan_look
+from etcdmesos.cluster.backups.schedule import plan_catalogue_read
 from etcdmesos.cluster.queries.own_data import quorum_missing
 from etcdmesos.cluster.state.commands import ReadCatalogue, ReadMasterState
 from etcdmesos.cluster.state.model import Context, Model
@@ -22,12 +22,14 @@ def check_record(context: Context) -> Context:
     """Read the master's state and the list of backups, once per subscription."""
     model = context.model
     mesos = context.model.mesos
-    quorum_seen = model.progress.made_at is not None or not quorum_missing(model, context.now)
+    quorum_seen = model.write_probe.committed_at is not None or not quorum_missing(
+        model, context.now
+    )
     if mesos.record_check_until is None and not quorum_seen:
         mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)
-        context = plan_look(context.update(mesos=mesos))
-        if mesos.state is None:
-            context = context.ask(ReadMasterState(subscription=mesos.number))
+        context = plan_catalogue_read(context.update(mesos=mesos))
+        if mesos.master_state is None:
+            context = context.ask(ReadMasterState(subscription=mesos.subscription_number))
     return context
 
 
@@ -36,6 +38,6 @@ def record_check_deadline(model: Model, now: float) -> float | None:
     until = model.mesos.record_check_until
     if until is None or now >= until:
         return None
-    reads_state = model.mesos.state is None and model.under_way(ReadMasterState)
+    reads_state = model.mesos.master_state is None and model.under_way(ReadMasterState)
     reads_backups = model.backups.catalogue is None and model.under_way(ReadCatalogue)
     return until if reads_state or reads_backups else None

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.membership.absence import missed_anew
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.planned_restart import without_restart_mark
 from etcdmesos.cluster.membership.record_check import check_record, record_check_deadline
 from etcdmesos.cluster.membership.restartable import (
@@ -21,8 +21,8 @@ from etcdmesos.cluster.membership.restartable import (
     members_to_restart,
     next_restart,
 )
-from etcdmesos.cluster.missing_data import note_turned_up
-from etcdmesos.cluster.placement.places import of_its_machine, restart_shortage
+from etcdmesos.cluster.missing_data import record_data_reappeared
+from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY,
@@ -39,11 +39,11 @@ from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, RestartView, without
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import server_task, with_task
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 
 def plan_restarts(context: Context) -> Context:
@@ -71,7 +71,7 @@ def restart_seed(context: Context) -> Context:
     return context if seed_of(context.model.record) is None else plan_restarts(context)
 
 
-def look_before_seeding(context: Context) -> Context:
+def retry_missing_data_before_seeding(context: Context) -> Context:
     """Look again for missing data while a reseed chooses its seed."""
     return plan_restarts(context) if is_choosing_seed(context.model) else context
 
@@ -86,15 +86,19 @@ def _update_shortages(context: Context) -> Context:
             continue  # the volume is reserved for another role, which explains the wait
         claim = model.record.claim_of(member.name)
         *_, smallest_choice = resource_choices(model, member)
-        shortage = model.short_of.get(member.name)
-        if machine_offers := of_its_machine(offers, member, model.record):
+        shortage = model.restart_shortages.get(member.name)
+        if machine_offers := offers_of_members_machine(offers, member, model.record):
             address_changed = address_shortage(model, member, machine_offers[0])
             shortage = address_changed or restart_shortage(
                 machine_offers, member, smallest_choice, claim
             )
         if shortage is not None:
             shortages[member.name] = shortage
-    return context.update(short_of=shortages) if shortages != model.short_of else context
+    return (
+        context.update(restart_shortages=shortages)
+        if shortages != model.restart_shortages
+        else context
+    )
 
 
 def _replace_if_too_small_to_restart(context: Context) -> Context:
@@ -106,7 +110,7 @@ def _replace_if_too_small_to_restart(context: Context) -> Context:
     if has_quorum(size - 1, size):
         return context
     for member in voters(context.model.record):
-        stopped = context.model.ending(member) or context.model.ended(member)
+        stopped = context.model.is_being_killed(member) or context.model.has_exited(member)
         if restart_requested(member) and not stopped:
             leaving = member.leaving or member.renewal
             context = context.update_member(evolve(member, renewal="", leaving=leaving))
@@ -131,11 +135,12 @@ def _clear_finished_recovery(context: Context) -> Context:
     finished = [
         name
         for name, view in model.restarts.items()
-        if record.member(name) is None or (name in state.agreeing and view.at <= stable_cutoff)
+        if record.member(name) is None
+        or (name in state.agreeing and view.restarted_at <= stable_cutoff)
     ]
-    committed_at = model.progress.made_at or 0.0
+    committed_at = model.write_probe.committed_at or 0.0
     restarts = {
-        name: evolve(view, quorum_served=committed_at > view.at)
+        name: evolve(view, quorum_served=committed_at > view.restarted_at)
         for name, view in without(model.restarts, *finished).items()
     }
     return context.update(restarts=restarts) if restarts != model.restarts else context
@@ -144,14 +149,14 @@ def _clear_finished_recovery(context: Context) -> Context:
 def _relaunch(context: Context, restart: Restartable) -> Context:
     """Save a new task for the member of `restart`, and launch it on the member's data."""
     if written_off(context.model, restart.member) and not restart.member.data_gone:
-        context = note_turned_up(context)  # it was declared dead, and its machine is back
+        context = record_data_reappeared(context)  # it was declared dead, and its machine is back
     context = _displace_pending_learner(context, restart.place)
     model = context.model
     place = restart.place
     settings = _restart_settings(model, restart)
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
-    again_at = context.now + doubling(settings.retry_first, settings.retry_most, tries)
+    again_at = context.now + exponential_backoff(settings.retry_first, settings.retry_most, tries)
     member = with_restart_tls(without_restart_mark(restart.member), settings)
     launch_config = current_launch_config(model.record, settings)
     if settings.etcd_options and _options_unknown(model, restart):
@@ -159,7 +164,7 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     if restart.amounts.memory > settings.memory:
         launch_config[RAISED_MEMORY] = f"{restart.amounts.memory:g}"
     member = with_task(
-        advance(member, "restarted"), place, model.unix_time(context.now), launch_config
+        advance_member(member, "restarted"), place, model.unix_time(context.now), launch_config
     )
     member = evolve(
         member,
@@ -180,14 +185,14 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
         task = server_task(member, place, record, settings, own_data=True)
     counters = model.counters
     planned = bool(restart.member.renewal)
-    view = RestartView(tries=tries, at=context.now, again_at=again_at, planned=planned)
+    view = RestartView(tries=tries, restarted_at=context.now, retry_at=again_at, planned=planned)
     # Give the member its full timeout again.  Otherwise one that restarts late would be removed
     # just before it returns.
-    context = missed_anew(context, member.name)
+    context = reset_absence_timer(context, member.name)
     return context.update(
         record=record,
         offers=without(model.offers, *place.offer_ids),
-        views=without(model.views, member.name),
+        member_views=without(model.member_views, member.name),
         restarts={**model.restarts, member.name: view},
         counters=evolve(counters, launched=counters.launched + 1),
     ).emit(Launch(offer_ids=place.offer_ids, tasks=(task,)))
@@ -226,15 +231,18 @@ def _options_unknown(model: Model, restart: Restartable) -> bool:
 
     Release 4a3379c did not save them.
     """
-    return restart.programs != model.settings.artifacts and "options" not in restart.member.given
+    return (
+        restart.programs != model.settings.artifacts
+        and "options" not in restart.member.launch_config
+    )
 
 
-def _displace_pending_learner(context: Context, place: Place) -> Context:
+def _displace_pending_learner(context: Context, place: Placement) -> Context:
     """Take the placement away from a learner that is being added on the agent of `place`.
 
     The learner stays in the record until a quorum serves and shows whether etcd lists it.
     """
     for member in context.model.record.members:
         if member.step is Step.ADDING and member.agent_id == place.agent_id:
-            context = context.update(places={}).update_member(evolve(member, agent_id=""))
+            context = context.update(placements={}).update_member(evolve(member, agent_id=""))
     return context

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdmesos.cluster.leftovers.choice import after_corruption
-from etcdmesos.cluster.migration.failures import count_failure
+from etcdmesos.cluster.leftovers.choice import leftovers_after_corruption
+from etcdmesos.cluster.migration.failures import count_failed_learner
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.members import statuses
-from etcdmesos.cluster.reason import Code, Reason, of_an_end
-from etcdmesos.cluster.state.migration import LeftOutside
+from etcdmesos.cluster.reason import Code, Reason, member_death_reason
+from etcdmesos.cluster.state.migration import RemovedExternalMember
 from etcdmesos.cluster.state.model import Context, with_leftovers, without
 from etcdmesos.cluster.state.placement import Failure
 from etcdmesos.cluster.state.record import Member, Role
-from etcdmesos.cluster.volumes import leave_volumes
+from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 
-def dismiss(context: Context, members: Sequence[Member], *, keep: float = 0.0) -> Context:
+def release_tasks_and_volumes(
+    context: Context, members: Sequence[Member], *, keep: float = 0.0
+) -> Context:
     """Prepare for `members` to leave the record, and keep their volumes for `keep` seconds.
 
     Their tasks become strays: tasks without a member, which `plan_kills` kills.
@@ -34,32 +36,32 @@ def dismiss(context: Context, members: Sequence[Member], *, keep: float = 0.0) -
         for task in member.tasks
     }
     context = context.update(tasks={**assumed_statuses, **context.model.tasks})
-    return leave_volumes(context, members, keep=keep)
+    return retire_volumes(context, members, keep=keep)
 
 
-def forget(context: Context, member: Member) -> Context:
+def remove_from_record(context: Context, member: Member) -> Context:
     """Remove `member` from the record and end the current change.  Its tasks are killed later."""
     model = context.model
     record = model.record
     members = tuple(m for m in record.members if m.name != member.name)
     change = record.change
-    planned_removal = change is not None and change.planned and not model.ended(member)
+    planned_removal = change is not None and change.planned and not model.has_exited(member)
     task_ids = [task.id for task in member.tasks]
     if member.outside is not None:
         context = _save_removed_external_member(context, member)
     elif not planned_removal:
         context = _back_off_after_failure(context, member)
     if member.corrupt:
-        leftovers = after_corruption(model, member, context.now)
+        leftovers = leftovers_after_corruption(model, member, context.now)
         context = with_leftovers(context, *leftovers).update_record(corrupt_removed=member.name)
     return (
-        dismiss(context, [member])
+        release_tasks_and_volumes(context, [member])
         .update_record(members=members, change=None)
         .update(
-            views=without(model.views, member.name),
+            member_views=without(model.member_views, member.name),
             joining_since=without(model.joining_since, member.name),
-            out_of_reach=without(model.out_of_reach, *task_ids),
-            abandoned=model.abandoned.difference(task_ids),
+            unreachable_since=without(model.unreachable_since, *task_ids),
+            tasks_of_unregistered_agents=model.tasks_of_unregistered_agents.difference(task_ids),
         )
     )
 
@@ -71,7 +73,7 @@ def _save_removed_external_member(context: Context, member: Member) -> Context:
     """
     if not member.client_url:
         return context
-    removed = LeftOutside(
+    removed = RemovedExternalMember(
         name=member.name,
         client_url=member.client_url,
         since=context.model.unix_time(context.now),
@@ -100,10 +102,12 @@ def _count_failed_attempt(context: Context, member: Member) -> Context:
     if member.role is Role.VOTER and context.now - since >= settings.retry_most:
         return context
     task_statuses = statuses(model, member)
-    exit_reasons = [of_an_end(member.name, status) for status in task_statuses if status.dead]
+    exit_reasons = [
+        member_death_reason(member.name, status) for status in task_statuses if status.dead
+    ]
     details = (
-        {"said": task_statuses[-1].complaint}
-        if task_statuses and task_statuses[-1].complaint
+        {"said": task_statuses[-1].health_problem}
+        if task_statuses and task_statuses[-1].health_problem
         else {}
     )
     never_served = Reason(
@@ -111,8 +115,10 @@ def _count_failed_attempt(context: Context, member: Member) -> Context:
     )
     failure = exit_reasons[-1] if exit_reasons else never_served
     if member.role is Role.LEARNER:
-        context = count_failure(context)
-    return context.update(attempts=model.attempts.failing(failure, settings, context.now))
+        context = count_failed_learner(context)
+    return context.update(
+        add_attempts=model.add_attempts.after_failure(failure, settings, context.now)
+    )
 
 
 def _failure_kind(member: Member) -> Failure:

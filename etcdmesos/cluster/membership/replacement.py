@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from etcdmesos.cluster.membership.departure import max_members, next_to_leave, why
+from etcdmesos.cluster.membership.departure import departure_reason, max_members, next_to_leave
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment
@@ -70,10 +70,10 @@ def next_repair(model: Model, listing: MemberList, state: Assessment, now: float
 
 def entry_of(member: Member, listing: MemberList) -> ListedMember | None:
     """Return the member's entry in etcd's list, by its ID or, if that is unknown, its peer URL."""
-    return listing.entry(member.id) if member.id else listing.at(member.peer_url)
+    return listing.by_id(member.id) if member.id else listing.by_peer_url(member.peer_url)
 
 
-def strangers(record: Record, listing: MemberList) -> tuple[ListedMember, ...]:
+def foreign_entries(record: Record, listing: MemberList) -> tuple[ListedMember, ...]:
     """Return the entries in etcd's member list that are not members in the record."""
     own_ids = {e.id for m in record.members if (e := entry_of(m, listing)) is not None}
     return tuple(entry for entry in listing.members if entry.id not in own_ids)
@@ -85,7 +85,7 @@ def _unstarted_entry_removal(record: Record, listing: MemberList) -> Repair | No
     Such an entry was added by hand, or by a request whose answer was lost.  etcd lists it without a
     name.
     """
-    for entry in strangers(record, listing):
+    for entry in foreign_entries(record, listing):
         if not entry.name:
             reason = Reason(Code.NEVER_STARTED, id=entry.id)
             return Repair(kind=ChangeKind.REMOVE, member=None, id=entry.id, why=reason)
@@ -111,7 +111,7 @@ def learner_timeout(model: Model) -> float:
     one gets ten times as long for the copy, because the network or the disks may be that slow.
     """
     too_slow = any(
-        reason.code is Code.MEMBER_NEVER_SERVED for reason in model.attempts.last_failure
+        reason.code is Code.MEMBER_NEVER_SERVED for reason in model.add_attempts.last_failure
     )
     return model.settings.learner_limit + copy_seconds(model) * (10 if too_slow else 1)
 
@@ -150,21 +150,23 @@ def _learner_is_unneeded(model: Model, member: Member, now: float) -> bool:
         return True
     if member.outside is None:
         return False
-    if not model.record.moves_out or member.leaving:
+    if not model.record.is_moving_out or member.leaving:
         return True
     # No other change is possible until the operator starts this external learner, which may take
     # any length of time.
-    urgent = reasons_to_replace(model, now) or any(m.leaves_alone for m in model.record.members)
+    urgent = reasons_to_replace(model, now) or any(
+        m.leaves_individually for m in model.record.members
+    )
     return member.step is Step.LAUNCHING and bool(urgent)
 
 
 def _has_caught_up(model: Model, member: Member, state: Assessment) -> bool:
     """Return whether the learner `member` has applied enough of the log to be promoted."""
-    health = model.view(member.name).latest
+    health = model.member_view(member.name).latest
     commit_indexes = [
         latest.commit_index
         for m in model.record.members
-        if m.name in state.agreeing and (latest := model.view(m.name).latest) is not None
+        if m.name in state.agreeing and (latest := model.member_view(m.name).latest) is not None
     ]
     return (
         health is not None
@@ -180,7 +182,7 @@ def _has_started(model: Model, member: Member, listing: MemberList) -> bool:
     if member.step is not Step.JOINING:
         return False
     entry = entry_of(member, listing)
-    health = model.view(member.name).latest
+    health = model.member_view(member.name).latest
     answered = health is not None and health.member_id == member.id
     return answered or (entry is not None and entry.name != "")
 
@@ -215,5 +217,5 @@ def _surplus_voter_removal(
         return None
     if not gate.allows(model, RemoveFromCluster(entry), now):
         return None
-    reason = why(model, member)
+    reason = departure_reason(model, member)
     return Repair(kind=ChangeKind.REMOVE, member=member, id=entry.id, why=reason, planned=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from attrs import frozen
 
-from etcdmesos.cluster.placement.places import of_its_machine, own_place
+from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_placement
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import all_ended, silent_for
 from etcdmesos.cluster.queries.memo import memoised
@@ -28,7 +28,7 @@ from etcdmesos.cluster.queries.restart_config import (
 )
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import Lack, Place, Shortage
+from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
@@ -93,7 +93,7 @@ def _may_restart(model: Model, now: float) -> bool:
         return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
     record = model.record
     other_operation = (
-        record.uninstalling or record.reseed or active_restore(model) or model.pause(now)
+        record.uninstalling or record.reseed or active_restore(model) or model.active_pause(now)
     )
     return (
         readiness_blocker(model) is None
@@ -109,8 +109,10 @@ def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
     Mesos then no longer knows the task, and the member does not answer.  If the member still runs,
     the new executor detects that.
     """
-    unreported = model.mesos.unaccounted
-    unseen_tasks = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unreported]
+    unreported = model.mesos.unreconciled_tasks
+    unseen_tasks = [
+        t for t in member.tasks if t.id in model.unreachable_since or t.id in unreported
+    ]
     silent = silent_for(model, member, now) > model.settings.probe_patience
     return bool(unseen_tasks) and silent and left_data(model, member)
 
@@ -124,7 +126,7 @@ def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | 
     )
 
 
-def due(model: Model, now: float) -> Iterator[Member]:
+def members_due_for_restart(model: Model, now: float) -> Iterator[Member]:
     """Yield the members to restart whose delay after the last attempt is over."""
     return (
         member
@@ -138,7 +140,7 @@ def earliest_restart_time(model: Model, member: Member) -> float:
     if member.data_gone:
         return look_of(model, member).due_at
     restart = model.restarts.get(member.name)
-    return -math.inf if restart is None else restart.again_at
+    return -math.inf if restart is None else restart.retry_at
 
 
 @frozen
@@ -146,7 +148,7 @@ class Restartable:
     """This member can be restarted now, in this place and with these programs."""
 
     member: Member
-    place: Place
+    place: Placement
     programs: Artifacts
     amounts: Settings
     """A copy of the settings holds the resource amounts that fit into `place`."""
@@ -161,9 +163,9 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     no_quorum = quorum_missing(model, now)
     reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
-    for member in due(model, now) if offers else ():
+    for member in members_due_for_restart(model, now) if offers else ():
         claim = model.record.claim_of(member.name)
-        candidates = of_its_machine(
+        candidates = offers_of_members_machine(
             _allowed_offers(offers, model, member, no_quorum), member, model.record
         )
         candidates = [
@@ -173,7 +175,7 @@ def next_restart(model: Model, now: float) -> Restartable | None:
         if programs is None:
             continue
         for amounts in resource_choices(model, member):
-            if (place := own_place(candidates, member, amounts, claim)) is not None:
+            if (place := restart_placement(candidates, member, amounts, claim)) is not None:
                 return Restartable(member, place, programs, amounts)
     return None
 
@@ -186,7 +188,9 @@ def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | N
     listed_address = member.tasks[-1].new_address or member.host
     if member != seed_of(model.record) or offer.address == listed_address:
         return None
-    return Shortage(Lack.ADDRESS, f"the address changed from {listed_address} to {offer.address}")
+    return Shortage(
+        ShortageKind.ADDRESS, f"the address changed from {listed_address} to {offer.address}"
+    )
 
 
 def _allowed_offers(

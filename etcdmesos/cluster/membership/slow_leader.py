@@ -7,9 +7,9 @@ does not delay a quorum of the others.
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.leader_transfer import (
-    hand_over,
     leader_transfer_blocker,
     ranked_successors,
+    transfer_leadership,
 )
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.safety.operations import Operation, in_progress
@@ -22,25 +22,25 @@ If the leader's load is what makes its disk slow, the leadership must not go rou
 """
 
 
-def relieve_slow_leader(context: Context) -> Context:
+def move_leadership_from_slow_disk(context: Context) -> Context:
     """Transfer the leadership to a member with a fast disk, if the leader's disk is slow."""
     model = context.model
     now = context.now
     state = assess(model, now)
-    slow_members = (m for m in model.record.members if model.view(m.name).disk.still_slow)
+    slow_members = (m for m in model.record.members if model.member_view(m.name).disk.still_slow)
     if not any(member.id == state.leader for member in slow_members) or _transfer_must_wait(
         model, now
     ):
         return context
     for member in ranked_successors(model, state, now):
-        if model.view(member.name).disk.fast and not (member.leaving or member.renewal):
-            return hand_over(context.update(slow_leader_relieved_at=now), state, member)
+        if model.member_view(member.name).disk.fast and not (member.leaving or member.renewal):
+            return transfer_leadership(context.update(slow_leader_transfer_at=now), state, member)
     return context
 
 
 def _transfer_must_wait(model: Model, now: float) -> bool:
     """Return whether a transfer was tried recently, is blocked, or would disturb an operation."""
-    last_attempts = (model.handover.done_at, model.slow_leader_relieved_at)
+    last_attempts = (model.leader_transfer.done_at, model.slow_leader_transfer_at)
     return (
         any(at is not None and now < at + COOLDOWN_SECONDS for at in last_attempts)
         or any(in_progress(model, operation, now) for operation in Operation)

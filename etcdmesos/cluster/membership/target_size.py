@@ -13,7 +13,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
 
 
-def with_size_given(record: Record, settings: Settings) -> Record:
+def with_cluster_size_flag(record: Record, settings: Settings) -> Record:
     """Return `record` with -cluster-size as its target size, if that value is new."""
     applied_sizes = record.sizes_given or (record.target_size,)
     if settings.cluster_size_given and settings.cluster_size not in applied_sizes:

@@ -12,7 +12,12 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.migration.decisions import MOVE, Adopted, by_unique_name, taken_in
+from etcdmesos.cluster.migration.decisions import (
+    MOVE,
+    Adopted,
+    by_unique_name,
+    with_adopted_cluster,
+)
 from etcdmesos.cluster.migration.losses import ACCEPT_PEERS, loss_blockers, tolerated_losses
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import etcd_options
@@ -27,16 +32,16 @@ from etcdmesos.cluster.state.events import OutsidersFound
 from etcdmesos.cluster.state.migration import AdoptionView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
-from etcdmesos.cluster.state.settings import LARGEST, Settings
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE, Settings
 from etcdmesos.etcd.members import (
-    MOST_TXN_OPS_MEASURED,
+    MAX_MEASURED_TXN_OPS,
     FoundCluster,
     FoundMember,
-    addresses,
-    is_local,
+    is_loopback_url,
+    network_urls,
 )
-from etcdmesos.etcd.versions import numbers
-from etcdmesos.statemachine.context import SOON, event_of
+from etcdmesos.etcd.versions import parse_version
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of
 
 INSPECT_INTERVAL_SECONDS = 5.0
 """The cluster is inspected this often while the adoption is blocked."""
@@ -51,7 +56,7 @@ OPTIONS_THAT_MUST_MATCH = {
 """All members of a cluster must agree on these options.  The values are etcd's defaults."""
 
 
-def adopts(model: Model) -> bool:
+def wants_to_adopt(model: Model) -> bool:
     """Return whether the record awaits an adoption, and -adopt says where the cluster is."""
     return awaits(model.record, Origin.ADOPTED) and bool(model.settings.adopt)
 
@@ -60,43 +65,51 @@ def adopt_if_new(context: Context) -> Context:
     """Inspect the cluster that -adopt names, and adopt it once there is no blocker."""
     model = context.model
     view = context.model.adoption
-    if not adopts(model) or not gate.allows(model, UseOriginFlag(), context.now):
+    if not wants_to_adopt(model) or not gate.allows(model, UseOriginFlag(), context.now):
         return context
-    just_inspected = view.found is not None and view.found_at == context.now
+    just_inspected = view.found_cluster is not None and view.found_at == context.now
     if (
-        view.found is not None
+        view.found_cluster is not None
         and just_inspected
-        and not any(objections(model, view.found, context.now))
+        and not any(adoption_blockers(model, view.found_cluster, context.now))
     ):
-        adopted = decide(MOVE, context, Adopted(cluster=view.found))
-        return adopted.update(adoption=AdoptionView()).wake_by(context.now + SOON).check_again()
+        adopted = decide(MOVE, context, Adopted(cluster=view.found_cluster))
+        return (
+            adopted.update(adoption=AdoptionView())
+            .wake_by(context.now + NEXT_STEP_DELAY)
+            .check_again()
+        )
     return context.ask(
         FindOutsiders(client_urls=model.settings.adopt), every=INSPECT_INTERVAL_SECONDS
     )
 
 
-def take_found(context: Context) -> Context:
+def handle_external_cluster_found(context: Context) -> Context:
     """Store the result of inspecting the external cluster."""
     cluster = event_of(context, OutsidersFound).cluster
     now = context.now
     view = context.model.adoption
-    return context.update(adoption=evolve(view, found=cluster, found_at=now, failure=""))
+    return context.update(adoption=evolve(view, found_cluster=cluster, found_at=now, failure=""))
 
 
-def not_found(context: Context, _command: Command) -> Context:
+def handle_external_cluster_not_found(context: Context, _command: Command) -> Context:
     """Store why the external cluster could not be inspected, and drop the previous result."""
     failure = getattr(context.event, "reason", "")
-    return context.update(adoption=evolve(context.model.adoption, found=None, failure=failure))
+    return context.update(
+        adoption=evolve(context.model.adoption, found_cluster=None, failure=failure)
+    )
 
 
-def objections(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reason]:
+def adoption_blockers(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reason]:
     """Yield each reason why the external `cluster` cannot be adopted."""
     if cluster.refusal:
         yield Reason(Code.ETCD_ACCESS_DENIED, said=cluster.refusal)
     size = len(cluster.members)
     settings = model.settings
-    if size > LARGEST or (settings.cluster_size_given and size > settings.cluster_size):
-        yield Reason(Code.OUTSIDERS_TOO_MANY, count=size, size=min(settings.cluster_size, LARGEST))
+    if size > MAX_CLUSTER_SIZE or (settings.cluster_size_given and size > settings.cluster_size):
+        yield Reason(
+            Code.OUTSIDERS_TOO_MANY, count=size, size=min(settings.cluster_size, MAX_CLUSTER_SIZE)
+        )
     blockers_by_member = [
         _member_blockers(name, member, settings)
         for name, member in by_unique_name(cluster.members).items()
@@ -112,8 +125,8 @@ def objections(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reas
     ):
         yield Reason(Code.OUTSIDERS_SECURE)
     if ACCEPT_PEERS not in settings.adopt_accept:
-        yield from refusals(cluster)
-    model_after_adoption = taken_in(model, cluster, now)
+        yield from peer_handshake_blockers(cluster)
+    model_after_adoption = with_adopted_cluster(model, cluster, now)
     blocker = launch_blocker(model_after_adoption) or mixing_blocker(
         model_after_adoption, running_versions(model_after_adoption), auth=cluster.auth
     )
@@ -121,7 +134,7 @@ def objections(model: Model, cluster: FoundCluster, now: float) -> Iterator[Reas
         yield blocker
 
 
-def refusals(cluster: FoundCluster) -> Iterator[Reason]:
+def peer_handshake_blockers(cluster: FoundCluster) -> Iterator[Reason]:
     """Yield a blocker for each external member that rejected the trial TLS handshake.
 
     The handshake is made at the member's peer URL, with a certificate like that of a new member.
@@ -145,17 +158,19 @@ def _member_blockers(name: str, member: FoundMember, settings: Settings) -> Iter
     elif health.alarms:
         alarms = tuple(dict.fromkeys(alarm.kind for alarm in health.alarms))
         yield Reason(Code.OUTSIDER_ALARMED, member=name, alarms=alarms)
-    elif (numbers(health.version) or FIRST_VERSION_WITH_LEARNERS) < FIRST_VERSION_WITH_LEARNERS:
+    elif (
+        parse_version(health.version) or FIRST_VERSION_WITH_LEARNERS
+    ) < FIRST_VERSION_WITH_LEARNERS:
         yield Reason(Code.OUTSIDER_TOO_OLD, member=name, runs=health.version)
-    elif not _may_be_reachable(addresses(member.peer_urls), settings):
+    elif not _may_be_reachable(network_urls(member.peer_urls), settings):
         yield Reason(Code.OUTSIDER_OUT_OF_REACH, member=name, url=" ".join(member.peer_urls))
 
 
 def _may_be_reachable(peer_urls: tuple[str, ...], settings: Settings) -> bool:
     """Return whether members on Mesos could reach a peer at one of `peer_urls`."""
-    if is_local(settings.artifacts.executor_uri):
+    if is_loopback_url(settings.artifacts.executor_uri):
         return bool(peer_urls)  # all agents are on this machine
-    return not all(map(is_local, peer_urls))
+    return not all(map(is_loopback_url, peer_urls))
 
 
 def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
@@ -172,16 +187,16 @@ def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
         default = OPTIONS_THAT_MUST_MATCH.get(name, "")
         own_value = own_options.get(name) or default
         # If the external members' options cannot be read, assume that they match.
-        external_value = cluster.option(name) or (default if cluster.tells_options else own_value)
-        if (name, external_value) == ("max-txn-ops", str(MOST_TXN_OPS_MEASURED)):
+        external_value = cluster.option(name) or (default if cluster.reports_options else own_value)
+        if (name, external_value) == ("max-txn-ops", str(MAX_MEASURED_TXN_OPS)):
             # The measurement stops at this value, so the real limit may be higher.
-            if not own_value.isdecimal() or int(own_value) < MOST_TXN_OPS_MEASURED:
-                yield Reason(Code.OUTSIDERS_TXN_OPS, least=MOST_TXN_OPS_MEASURED, given=own_value)
+            if not own_value.isdecimal() or int(own_value) < MAX_MEASURED_TXN_OPS:
+                yield Reason(Code.OUTSIDERS_TXN_OPS, least=MAX_MEASURED_TXN_OPS, given=own_value)
         elif external_value != own_value:
             yield Reason(Code.OUTSIDERS_OPTION, option=name, theirs=external_value, given=own_value)
 
 
-def remarks(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
+def adoption_notes(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
     """Yield notes for the dry run about problems that do not block the adoption."""
     for name, member in by_unique_name(cluster.members).items():
         if member.peer_failure:
@@ -190,9 +205,9 @@ def remarks(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
                 f"to: {member.peer_failure}"
             )
     if ACCEPT_PEERS in settings.adopt_accept:
-        yield from map(str, refusals(cluster))
+        yield from map(str, peer_handshake_blockers(cluster))
     yield from tolerated_losses(cluster, settings)
-    if not cluster.tells_options:
+    if not cluster.reports_options:
         unknown = ", ".join(name for name in OPTIONS_THAT_MUST_MATCH if not cluster.option(name))
         yield (
             "some options of the external members cannot be read, such as those in the "
@@ -201,7 +216,7 @@ def remarks(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
         )
 
 
-def steps(cluster: FoundCluster) -> Iterator[str]:
+def adoption_steps(cluster: FoundCluster) -> Iterator[str]:
     """Yield the dry run's plan: the cluster's members, and then each replacement in order."""
     members = by_unique_name(cluster.members)
     leader = next((name for name, member in members.items() if member.id == cluster.leader), "")

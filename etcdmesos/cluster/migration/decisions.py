@@ -13,7 +13,7 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.migration.members import outsider, with_client_url
+from etcdmesos.cluster.migration.members import new_external_member, with_client_url
 from etcdmesos.cluster.state.migration import Invitation, Move, MoveStage
 from etcdmesos.cluster.state.model import Context, MembershipView, MemberView, Model
 from etcdmesos.cluster.state.record import Member, Origin, Role, Step
@@ -31,17 +31,17 @@ class Adopted(Decision):
 
 
 @frozen(kw_only=True)
-class InwardOrdered(Decision):
+class MoveInAccepted(Decision):
     """The operator has asked to move all members to Mesos."""
 
 
 @frozen(kw_only=True)
-class OutwardOrdered(Decision):
+class MoveOutAccepted(Decision):
     """The operator has asked to move all members out of Mesos."""
 
 
 @frozen(kw_only=True)
-class OutsiderInvited(Decision):
+class ExternalMemberInvited(Decision):
     """The operator has announced another external member, and will start it."""
 
     name: str
@@ -61,10 +61,10 @@ class AllMembersExternal(Decision):
 def save_adopted_cluster(context: Context) -> Context:
     """Add all members of the adopted cluster to the record, in a single write."""
     cluster = event_of(context, Adopted).cluster
-    return evolve(context, model=taken_in(context.model, cluster, context.now))
+    return evolve(context, model=with_adopted_cluster(context.model, cluster, context.now))
 
 
-def taken_in(model: Model, cluster: FoundCluster, now: float) -> Model:
+def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Model:
     """Return `model` as it is once the external `cluster` has been adopted."""
     record = model.record
     generation = model.record.next_generation
@@ -89,10 +89,18 @@ def taken_in(model: Model, cluster: FoundCluster, now: float) -> Model:
         move=Move(stage=MoveStage.IN, began=model.unix_time(now)),
     )
     views = {
-        name: MemberView(latest=member.health, latest_at=now, moved_at=now, probe_at=now)
+        name: MemberView(
+            latest=member.health, latest_at=now, applied_changed_at=now, next_probe_at=now
+        )
         for name, member in members.items()
     }
-    return evolve(model, record=record, views=views, membership=MembershipView(), attempt_since=now)
+    return evolve(
+        model,
+        record=record,
+        member_views=views,
+        membership=MembershipView(),
+        start_attempt_since=now,
+    )
 
 
 def by_unique_name(members: Sequence[Entry]) -> dict[str, Entry]:
@@ -110,7 +118,9 @@ def by_unique_name(members: Sequence[Entry]) -> dict[str, Entry]:
 def _adopted_voter(voter: FoundMember, name: str, generation: int) -> Member:
     """Return the record entry for an external voter that was found in the adopted cluster."""
     version = voter.health.version if voter.health is not None else ""
-    member = evolve(outsider(name, voter.peer_urls, generation), id=voter.id, etcd_version=version)
+    member = evolve(
+        new_external_member(name, voter.peer_urls, generation), id=voter.id, etcd_version=version
+    )
     return evolve(with_client_url(member, voter.client_url), role=Role.VOTER, step=Step.VOTER)
 
 
@@ -122,7 +132,7 @@ def begin_move_out(context: Context) -> Context:
 
 def save_invitation(context: Context) -> Context:
     """Save the external member that the operator will start, replacing any earlier invitation."""
-    event = event_of(context, OutsiderInvited)
+    event = event_of(context, ExternalMemberInvited)
     invitation = Invitation(name=event.name, peer_url=event.peer_url)
     return context.update_move(invited=invitation)
 

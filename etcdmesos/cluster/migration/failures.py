@@ -22,10 +22,10 @@ def _is_replacing_external_member(record: Record) -> bool:
     return any(member.leaving == BY_MOVE for member in external_members(record))
 
 
-def count_failure(context: Context) -> Context:
+def count_failed_learner(context: Context) -> Context:
     """Count a learner that has failed to replace an external member.
 
-    Unlike `Model.attempts`, this count also adds up failures that take a long time.
+    Unlike `Model.add_attempts`, this count also adds up failures that take a long time.
     """
     if not _is_replacing_external_member(context.model.record):
         return context
@@ -33,14 +33,14 @@ def count_failure(context: Context) -> Context:
     return context.update(adoption=evolve(view, failed_learners=view.failed_learners + 1))
 
 
-def forget_failures(context: Context) -> Context:
+def reset_failed_learners(context: Context) -> Context:
     """Reset the count of failed learners, after one has joined or the operator has resumed."""
     if not context.model.adoption.failed_learners:
         return context
     return context.update(adoption=AdoptionView())
 
 
-def stopped(model: Model) -> Reason | None:
+def adoption_retry_blocker(model: Model) -> Reason | None:
     """Return why the adoption adds no more learners, or None if it may add them."""
     failures = model.adoption.failed_learners
     record = model.record
@@ -50,4 +50,4 @@ def stopped(model: Model) -> Reason | None:
         or len(record.members) < record.target_size
     ):
         return None
-    return Reason(Code.ADOPTION_STOPPED, failures=failures, because=model.attempts.last_failure)
+    return Reason(Code.ADOPTION_STOPPED, failures=failures, because=model.add_attempts.last_failure)

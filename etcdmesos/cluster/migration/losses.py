@@ -16,7 +16,7 @@ from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api
 ACCEPT_QUOTA = "quota"
 ACCEPT_V2 = "v2"
 ACCEPT_PEERS = "peers"
-ACCEPTABLE = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
+ADOPT_ACCEPT_VALUES = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
 """These are the values of -adopt-accept."""
 
 

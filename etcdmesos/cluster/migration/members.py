@@ -6,14 +6,20 @@ import re
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.reason import Reason, refusal
-from etcdmesos.cluster.state.migration import Outside
+from etcdmesos.cluster.state.migration import ExternalUrls
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
+from etcdmesos.etcd.members import (
+    ListedMember,
+    is_loopback_url,
+    network_urls,
+    parse_etcd_url,
+    remote_client_url,
+)
 
-OURS = re.compile(r"etcd-\d+")
+OWN_MEMBER_NAME = re.compile(r"etcd-\d+")
 """The names of members on Mesos match this pattern."""
 
 
@@ -37,9 +43,9 @@ def uninstall_blocker(record: Record) -> Reason | None:
     )
 
 
-def outsider(name: str, peer_urls: tuple[str, ...], generation: int) -> Member:
+def new_external_member(name: str, peer_urls: tuple[str, ...], generation: int) -> Member:
     """Return a new external member: a learner that has yet to be added to etcd."""
-    scheme, host, peer_port = place_of(addresses(peer_urls)[0])
+    scheme, host, peer_port = parse_etcd_url(network_urls(peer_urls)[0])
     return Member(
         name=name,
         generation=generation,
@@ -52,7 +58,7 @@ def outsider(name: str, peer_urls: tuple[str, ...], generation: int) -> Member:
         client_port=0,
         agent_id="",
         hostname=host,
-        outside=Outside(peer_urls=peer_urls),
+        outside=ExternalUrls(peer_urls=peer_urls),
     )
 
 
@@ -60,10 +66,10 @@ def with_client_url(member: Member, client_url: str) -> Member:
     """Return the external `member` with the client URL at which it is probed from now on."""
     assert member.outside is not None
     outside = evolve(member.outside, client_url=client_url)
-    return evolve(member, client_port=place_of(client_url)[2], outside=outside)
+    return evolve(member, client_port=parse_etcd_url(client_url)[2], outside=outside)
 
 
-def as_listed(member: Member, entry: ListedMember) -> Member:
+def updated_from_member_list(member: Member, entry: ListedMember) -> Member:
     """Return the external `member`, updated from its entry in etcd's member list.
 
     The operator may change its peer URLs.  Its name and client URLs appear once it has started.
@@ -72,8 +78,10 @@ def as_listed(member: Member, entry: ListedMember) -> Member:
     if entry.peer_urls != member.outside.peer_urls:
         member = evolve(member, outside=evolve(member.outside, peer_urls=entry.peer_urls))
     if entry.name and member.step is Step.LAUNCHING:
-        member = advance(member, "started")
-    client_urls = addresses(entry.client_urls)
+        member = advance_member(member, "started")
+    client_urls = network_urls(entry.client_urls)
     if member.client_url or not client_urls:
         return member
-    return with_client_url(member, from_elsewhere(min(client_urls, key=is_local), member.peer_url))
+    return with_client_url(
+        member, remote_client_url(min(client_urls, key=is_loopback_url), member.peer_url)
+    )

@@ -14,15 +14,15 @@ from etcdmesos.cluster.migration.decisions import (
     AllMembersExternal,
     AllMembersOnMesos,
 )
-from etcdmesos.cluster.migration.failures import stopped
+from etcdmesos.cluster.migration.failures import adoption_retry_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_MOVE, Member, Step
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
-NOT_STARTED = (Step.ADDING, Step.LAUNCHING)
+STEPS_BEFORE_START = (Step.ADDING, Step.LAUNCHING)
 """A member at one of these steps has not started its etcd yet."""
 DIAGNOSE_INTERVAL_SECONDS = 60.0
 """While the adoption is stopped, a trial TLS handshake this often may show why learners fail."""
@@ -39,14 +39,18 @@ def plan_move(context: Context) -> Context:
     on_mesos = len(record.members) - len(external)
     enough_external = len(external) >= record.target_size
     if move.stage is MoveStage.OUT and enough_external and not on_mesos and record.change is None:
-        return decide(MOVE, context, AllMembersExternal()).wake_by(context.now + SOON).check_again()
+        return (
+            decide(MOVE, context, AllMembersExternal())
+            .wake_by(context.now + NEXT_STEP_DELAY)
+            .check_again()
+        )
     if move.stage is not MoveStage.OUT and not external:
         return _clear_leaving_marks(decide(MOVE, context, AllMembersOnMesos()))
     for member in record.members:
         context = _set_leaving(
             context, member, leaves=_must_leave(move.stage, member, len(external))
         )
-    if stopped(context.model) is not None:
+    if adoption_retry_blocker(context.model) is not None:
         urls = tuple(member.client_url for member in external if member.client_url)
         return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_INTERVAL_SECONDS)
     return context

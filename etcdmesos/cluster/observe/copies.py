@@ -7,11 +7,17 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from etcdmesos.cluster.missing_data import note_missed
+from etcdmesos.cluster.missing_data import record_data_not_found
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.recovery_attempt import reports_state, seed_of
 from etcdmesos.cluster.state.commands import SendMessage
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, Questioned, without
+from etcdmesos.cluster.state.model import (
+    EXECUTOR_RUNNING_STATES,
+    Context,
+    DescribeRequests,
+    Model,
+    without,
+)
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol import orders
@@ -21,19 +27,22 @@ from etcdmesos.protocol.orders import CopyReport, DescribeCopy, ExecutorState
 T = TypeVar("T")
 
 
-def plan_descriptions(context: Context) -> Context:
+def request_copy_reports(context: Context) -> Context:
     """Send DescribeCopy to the executors whose data is not known well enough, and repeat it."""
     for status in _tasks_to_describe(context.model, context.now):
         model = context.model
         task_id = status.task_id
-        attempts = model.questioned.get(task_id, Questioned())
-        if context.now >= attempts.again_at:
-            attempts = Questioned(
-                times=attempts.times + 1, again_at=context.now + model.settings.order_again
+        attempts = model.describe_requests.get(task_id, DescribeRequests())
+        if context.now >= attempts.retry_at:
+            attempts = DescribeRequests(
+                count=attempts.count + 1, retry_at=context.now + model.settings.order_again
             )
             command = DescribeCopy(task_id=task_id, epoch=model.record.epoch)
             context = context.update(
-                questioned={**_only_known_tasks(model, model.questioned), task_id: attempts}
+                describe_requests={
+                    **_only_known_tasks(model, model.describe_requests),
+                    task_id: attempts,
+                }
             )
             context = context.emit(
                 SendMessage(
@@ -42,7 +51,7 @@ def plan_descriptions(context: Context) -> Context:
                     data=orders.encode(command),
                 )
             )
-        context = context.wake_by(attempts.again_at)
+        context = context.wake_by(attempts.retry_at)
     return context
 
 
@@ -54,21 +63,21 @@ def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
     """
     outage = model.record.served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
-        if status.state not in TAKES_ORDERS or task_id in model.kills:
+        if status.state not in EXECUTOR_RUNNING_STATES or task_id in model.pending_kills:
             continue
-        member = model.record.owner(task_id)
-        if model.record.leftover_of(task_id) is not None:
+        member = model.record.member_of_task(task_id)
+        if model.record.leftover_of_task(task_id) is not None:
             continue
         if member is None:
-            should_ask = outage and model.awaits_description(task_id, now)
-        elif model.view(member.name).failing_since is not None and outage:
+            should_ask = outage and model.awaits_copy_report(task_id, now)
+        elif model.member_view(member.name).failing_since is not None and outage:
             should_ask = bool(
                 model.record.quorum_lost_at or model.record.reseed or model.record.restore
             )
         else:
             # A status without a UUID or data is the master's: the executor has not reported to us.
             inherited = not (status.uuid or status.data) or _is_unexpected_seed(model, member)
-            should_ask = inherited and model.awaits_description(task_id, now)
+            should_ask = inherited and model.awaits_copy_report(task_id, now)
         if should_ask:
             yield status
 
@@ -79,47 +88,49 @@ def _is_unexpected_seed(model: Model, member: Member) -> bool:
     return model.record.reseed is not None and reports_seed and member != seed_of(model.record)
 
 
-def take_description(context: Context, report: CopyReport, executor_id: str) -> Context:
+def handle_copy_report(context: Context, report: CopyReport, executor_id: str) -> Context:
     """Keep an executor's description of its copy, and save which sandbox has the member's data."""
     model = context.model
     status = context.model.tasks.get(report.task_id)
-    if status is None or status.over or (status.executor_id or status.task_id) != executor_id:
+    if status is None or status.terminal or (status.executor_id or status.task_id) != executor_id:
         return context
     context = context.update(
         copies={**_only_known_tasks(model, model.copies), report.task_id: report}
     )
-    context = with_down(context, report.task_id, report.down)
-    member = context.model.record.owner(report.task_id)
+    context = record_etcd_down_cause(context, report.task_id, report.down)
+    member = context.model.record.member_of_task(report.task_id)
     if member is None or member.tasks[-1].id != report.task_id or not report.cluster_id:
         return context
-    if report.revision and status.state in TAKES_ORDERS:
+    if report.revision and status.state in EXECUTOR_RUNNING_STATES:
         # The member's data is reachable again, although its etcd cannot answer without a quorum.
-        context = context.update(lost_at=without(model.lost_at, member.name))
+        context = context.update(member_lost_at=without(model.member_lost_at, member.name))
     return context.update_member(evolve(member, sandbox=report.sandbox or member.sandbox))
 
 
-def with_down(context: Context, task_id: str, reported_cause: str) -> Context:
+def record_etcd_down_cause(context: Context, task_id: str, reported_cause: str) -> Context:
     """Record why a task's etcd is down while its executor runs, and whether its data is gone.
 
     `reported_cause` is a value of `Down`.  Any other text, such as "", means that etcd may be up.
     """
     model = context.model
     cause = next((known for known in Down if known == reported_cause), None)
-    if model.down.get(task_id, (None,))[0] is cause:
+    if model.etcd_down.get(task_id, (None,))[0] is cause:
         return context
-    other_tasks = without(_only_known_tasks(model, model.down), task_id)
+    other_tasks = without(_only_known_tasks(model, model.etcd_down), task_id)
     if cause is None:
-        return context.update(down=other_tasks)
+        return context.update(etcd_down=other_tasks)
     # Probe at once: the gate needs to know whether the other members still commit writes.
-    progress = evolve(model.progress, probe_at=context.now)
-    context = context.update(down={**other_tasks, task_id: (cause, context.now)}, progress=progress)
-    member = model.record.owner(task_id)
+    progress = evolve(model.write_probe, next_probe_at=context.now)
+    context = context.update(
+        etcd_down={**other_tasks, task_id: (cause, context.now)}, write_probe=progress
+    )
+    member = model.record.member_of_task(task_id)
     if member is None:
         return context
     data_gone = cause is Down.DATA_GONE or (cause is Down.REMOVED and not member.corrupt)
     if not data_gone:
         return context
-    return note_missed(context, member).update_member(evolve(member, data_gone=True))
+    return record_data_not_found(context, member).update_member(evolve(member, data_gone=True))
 
 
 def _only_known_tasks(model: Model, by_task: Mapping[str, T]) -> dict[str, T]:

@@ -10,7 +10,7 @@ from etcdmesos.cluster.state.model import Context, StoreLink
 from etcdmesos.statemachine.context import event_of
 
 
-def take_leadership(context: Context) -> Context:
+def handle_leadership_gained(context: Context) -> Context:
     """Become the active scheduler, and read the record again before acting.
 
     A read that is in progress is marked stale: the previous scheduler may have saved since it
@@ -24,12 +24,13 @@ def take_leadership(context: Context) -> Context:
     return context.update(
         leadership=evolve(leadership, held=True, holder="", reason=""),
         store=StoreLink(
-            stale=context.model.under_way(c.LoadRecord) is not None, doubtful=store.doubtful
+            read_is_stale=context.model.under_way(c.LoadRecord) is not None,
+            epoch_claim_failed=store.epoch_claim_failed,
         ),
     )
 
 
-def suspend_leadership(context: Context) -> Context:
+def handle_leadership_suspended(context: Context) -> Context:
     """Stop making changes until leadership is confirmed, but stay subscribed to Mesos."""
     reason = event_of(context, e.LeadershipSuspended).reason
     leadership = context.model.leadership
@@ -40,7 +41,7 @@ def suspend_leadership(context: Context) -> Context:
     )
 
 
-def lose_leadership(context: Context) -> Context:
+def handle_leadership_lost(context: Context) -> Context:
     """Exit if this scheduler was ever active.  A standby only keeps the reason for its status.
 
     Another scheduler may be active by now.  When this one is restarted, it becomes a standby.
@@ -54,12 +55,12 @@ def lose_leadership(context: Context) -> Context:
     return context.update(leadership=evolve(leadership, reason=reason))
 
 
-def note_schedulers(context: Context) -> Context:
+def handle_schedulers_seen(context: Context) -> Context:
     """Keep the list of schedulers for the status."""
     return context.update(schedulers=event_of(context, e.SchedulersSeen).schedulers)
 
 
-def note_holder(context: Context) -> Context:
+def handle_leader_seen(context: Context) -> Context:
     """Keep the name of the active scheduler for this standby's status."""
     holder = event_of(context, e.LeaderSeen).holder
     leadership = context.model.leadership

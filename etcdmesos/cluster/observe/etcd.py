@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.probes import next_moment, next_probe_at
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.membership.absence import missed_anew
-from etcdmesos.cluster.membership.replacement import strangers
-from etcdmesos.cluster.migration.members import as_listed
+from etcdmesos.cluster.health.probes import next_multiple_of_interval, next_probe_at
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.absence import reset_absence_timer
+from etcdmesos.cluster.membership.replacement import foreign_entries
+from etcdmesos.cluster.migration.members import updated_from_member_list
 from etcdmesos.cluster.queries.health import assess, serves, serves_others
 from etcdmesos.cluster.queries.members import external_members, reachable_members
 from etcdmesos.cluster.queries.quorum import learner
@@ -20,30 +20,32 @@ from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.statemachine.context import event_of
 
 
-def take_health(context: Context) -> Context:
+def handle_member_probed(context: Context) -> Context:
     """Keep the result of a successful probe, and save the facts that the next scheduler needs."""
     event = event_of(context, e.MemberProbed)
     member = context.model.record.member(event.member)
     if member is None:
         return context
-    view = context.model.view(event.member)
+    view = context.model.member_view(event.member)
     new_view = MemberView(
         latest=event.health,
         latest_at=context.now,
-        moved_at=context.now if _made_progress(view, event.health) else view.moved_at,
+        applied_changed_at=context.now
+        if _made_progress(view, event.health)
+        else view.applied_changed_at,
         leaderless_since=_leaderless_since(view, event.health, context.now),
         previous=view.latest,
-        probe_at=next_probe_at(context.model, event.member, context.now),
+        next_probe_at=next_probe_at(context.model, event.member, context.now),
         growth=_updated_growth(view, event.health, context.now),
-        disk=view.disk.seeing(event.fsyncs, context.now) if event.fsyncs else view.disk,
+        disk=view.disk.with_reading(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
-    context = context.update(views={**context.model.views, event.member: new_view})
-    if event.member in context.model.lost_at and member in reachable_members(context.model):
-        context = context.update(lost_at=without(context.model.lost_at, event.member))
-    if event.member in context.model.apart_since:
+    context = context.update(member_views={**context.model.member_views, event.member: new_view})
+    if event.member in context.model.member_lost_at and member in reachable_members(context.model):
+        context = context.update(member_lost_at=without(context.model.member_lost_at, event.member))
+    if event.member in context.model.disconnected_since:
         context = _reset_absence_if_rejoined(context, member)
     if serves(context.model.record, event.health):
-        terms = context.model.terms.seeing(event.health.term, context.now)
+        terms = context.model.terms.with_term(event.health.term, context.now)
         context = context.update(terms=terms)
     return _save_probe_facts(context, member, event.health)
 
@@ -55,7 +57,7 @@ def _reset_absence_if_rejoined(context: Context, member: Member) -> Context:
     """
     if not serves_others(member, assess(context.model, context.now)):
         return context
-    return missed_anew(context, member.name)
+    return reset_absence_timer(context, member.name)
 
 
 def _made_progress(view: MemberView, health: MemberHealth) -> bool:
@@ -76,7 +78,9 @@ def _updated_growth(view: MemberView, health: MemberHealth, now: float) -> Growt
 
     A member that is still joining is skipped: it copies existing data, which is not growth.
     """
-    return view.growth.seeing(health.db_size_in_use, now) if health.serving_voter else view.growth
+    return (
+        view.growth.with_sample(health.db_size_in_use, now) if health.serving_voter else view.growth
+    )
 
 
 def _leaderless_since(view: MemberView, health: MemberHealth, now: float) -> float | None:
@@ -99,7 +103,7 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
     if health.serving_voter and member.step is not Step.REMOVING:
         recorded = (member.id, member.role, member.step, member.etcd_version)
         if recorded != (health.member_id, Role.VOTER, Step.VOTER, health.version):
-            voter = advance(member, "seen_voting")
+            voter = advance_member(member, "seen_voting")
             context = context.update_member(
                 evolve(voter, id=health.member_id, etcd_version=health.version)
             )
@@ -116,16 +120,16 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
     return context
 
 
-def take_progress(context: Context) -> Context:
+def handle_progress_made(context: Context) -> Context:
     """Record that a quorum has committed the scheduler's test write, and schedule the next one."""
     event = event_of(context, e.ProgressMade)
     progress = ProgressView(
-        made_at=context.now,
-        probe_at=next_probe_at(context.model, "", context.now),
-        made_by=event.member,
+        committed_at=context.now,
+        next_probe_at=next_probe_at(context.model, "", context.now),
+        committed_via=event.member,
         user_token=event.user_token,
     )
-    return context.update(progress=progress)
+    return context.update(write_probe=progress)
 
 
 def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
@@ -134,7 +138,7 @@ def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
     They count towards every quorum, and the list can no longer be read once quorum is lost.
     """
     record = context.model.record
-    foreign_ids = tuple(entry.id for entry in strangers(record, listing) if not entry.learner)
+    foreign_ids = tuple(entry.id for entry in foreign_entries(record, listing) if not entry.learner)
     if listing.cluster_id != record.cluster_id or foreign_ids == record.foreign_voters:
         return context
     return context.update_record(foreign_voters=foreign_ids)
@@ -146,17 +150,17 @@ def _update_external_members(context: Context, listing: MemberList) -> Context:
     If the list shows that one has just started, its time to catch up begins now.
     """
     for member in external_members(context.model.record):
-        entry = listing.entry(member.id)
+        entry = listing.by_id(member.id)
         if entry is None or listing.cluster_id != context.model.record.cluster_id:
             continue
-        updated = as_listed(member, entry)
+        updated = updated_from_member_list(member, entry)
         if updated.step is not member.step:
             context = context.update(joining_since={member.name: context.now})
         context = context.update_member(updated)
     return context
 
 
-def take_listing(context: Context) -> Context:
+def handle_members_listed(context: Context) -> Context:
     """Keep etcd's member list, which a quorum has confirmed, and schedule the next read."""
     listing = event_of(context, e.MembersListed).members
     context = _save_foreign_voters(context, listing)
@@ -170,9 +174,9 @@ def take_listing(context: Context) -> Context:
     same_cluster = listing.cluster_id == context.model.record.cluster_id
     new_view = evolve(
         view,
-        listing=listing,
+        member_list=listing,
         cluster_version=(same_cluster and listing.cluster_version) or view.cluster_version,
-        look_at=next_moment(context.now, interval),
+        next_list_at=next_multiple_of_interval(context.now, interval),
         # Keep the error of a failed membership change, but clear that of a failed read.
         failure=view.failure if view.failures or view.unsettled_since is not None else "",
     )

@@ -9,15 +9,15 @@ from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.state.certificates import CertificateView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 MAX_POLL_SECONDS = 600.0
 """Requests to an executor are at most this far apart.  Older executors never answer them."""
 
 
-def ask_for_expiry(context: Context) -> Context:
+def poll_certificate_expiry(context: Context) -> Context:
     """Poll each executor for its certificates' expiry, more often while they need attention."""
     model = context.model
     now = context.now
@@ -25,7 +25,7 @@ def ask_for_expiry(context: Context) -> Context:
         return context
     for member in reachable_members(model):
         view = certificate_view(model, member)
-        if view is None or model.ending(member):
+        if view is None or model.is_being_killed(member):
             continue
         if now < (due_at := view.asked_at + _poll_interval(model, view, now)):
             context = context.wake_by(due_at)
@@ -35,7 +35,9 @@ def ask_for_expiry(context: Context) -> Context:
         epoch = model.record.epoch
         command = DescribeCertificates(task_id=task_id, epoch=epoch, renew=renew)
         view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
-        context = _set_certificate_view(context, member, view).emit(message(member, command))
+        context = _set_certificate_view(context, member, view).emit(
+            executor_message(member, command)
+        )
         context = context.wake_by(now + _poll_interval(model, view, now))
     return context
 
@@ -45,7 +47,7 @@ def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
     report = view.report
     shortest = model.settings.order_again
     if report is None:
-        return doubling(shortest, MAX_POLL_SECONDS, view.times_asked)
+        return exponential_backoff(shortest, MAX_POLL_SECONDS, view.times_asked)
     expired = report.expiry.usable_until < model.unix_time(now)
     return shortest if expired or _renewal_may_help(model, report, now) else MAX_POLL_SECONDS
 
@@ -61,7 +63,9 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
     return overdue or expiry.usable_until < report.clock
 
 
-def take_expiry(context: Context, member: Member, report: CertificateReport) -> Context:
+def handle_certificate_report(
+    context: Context, member: Member, report: CertificateReport
+) -> Context:
     """Keep an executor's report on its certificates, and how far its clock is ahead of ours."""
     view = certificate_view(context.model, member)
     if view is None:
@@ -76,6 +80,6 @@ def _set_certificate_view(context: Context, member: Member, view: CertificateVie
     kept = {
         task_id: other
         for task_id, other in model.certificates.items()
-        if model.record.owner(task_id)
+        if model.record.member_of_task(task_id)
     }
     return context.update(certificates={**kept, member.tasks[-1].id: view})

@@ -1,6 +1,6 @@
 """These actions apply the Mesos master's events about the subscription, agents and offers.
 
-`stop`, which makes the scheduler exit, is also here.
+`exit_scheduler`, which makes the scheduler exit, is also here.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.missing_data import note_agent_changed
-from etcdmesos.cluster.placement.places import of_its_machine
+from etcdmesos.cluster.missing_data import look_again_after_agent_change
+from etcdmesos.cluster.placement.places import offers_of_members_machine
 from etcdmesos.cluster.queries.new_cluster import is_new, reads_copies
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
@@ -18,10 +18,10 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.volumes import note_volumes
+from etcdmesos.cluster.volumes import save_unknown_volumes
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of, port_ranges
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
 FRAMEWORK_REMOVED_ERRORS = ("has been removed", "completed framework")
@@ -29,7 +29,7 @@ FRAMEWORK_REMOVED_ERRORS = ("has been removed", "completed framework")
 second."""
 
 
-def take_subscription(context: Context) -> Context:
+def handle_subscribed(context: Context) -> Context:
     """Start a new subscription: drop the old offers, reconcile all tasks, and reload the record.
 
     The reload detects a scheduler that took over before this subscription, because it has written
@@ -53,47 +53,47 @@ def take_subscription(context: Context) -> Context:
         maintenance=evolve(
             context.model.maintenance,
             inverse_offers={},
-            read_at=context.now,
-            doubtful_since=context.now,
+            next_read_at=context.now,
+            inverse_offers_voided_at=context.now,
         ),
         store=evolve(context.model.store, loaded=False),
         mesos=MesosLink(
-            number=context.model.mesos.number + 1,
+            subscription_number=context.model.mesos.subscription_number + 1,
             subscribed=True,
-            since=context.now,
+            subscribed_at=context.now,
             master=event.master,
             principal_refused=event.principal_refused,
-            unaccounted=tasks_to_reconcile,
+            unreconciled_tasks=tasks_to_reconcile,
             reconcile_at=context.now,
             reconcile_wait=context.model.settings.reconcile_first,
             reconcile_all_at=context.now,
             # Unreachable tasks can wait, because the first reconciliation includes them.
-            reconcile_away_at=context.now + context.model.settings.reconcile_first,
-            reconcile_away_wait=context.model.settings.reconcile_first * 2,
+            reconcile_unreachable_at=context.now + context.model.settings.reconcile_first,
+            reconcile_unreachable_wait=context.model.settings.reconcile_first * 2,
             read_state_at=context.now,
             # An uninstall needs offers to destroy volumes, but Mesos may still withhold those that
             # the previous scheduler declined.  None ("unknown") forces a REVIVE.
             suppressed=None if context.model.record.uninstalling else False,
         ),
         offers={},
-        unreturned={},
+        offers_to_decline={},
         bootstrap=evolve(context.model.bootstrap, holding_since=None),
-        ask_for_gone_at=context.now,
+        check_gone_agents_at=context.now,
     )
     if context.model.record.framework_id != event.framework_id:
         context = context.update_record(framework_id=event.framework_id)
     return context
 
 
-def note_disconnected(context: Context) -> Context:
+def handle_disconnected(context: Context) -> Context:
     """Schedule a new subscription after one was lost or failed, unless the framework is removed."""
-    if context.model.mesos.removed:
+    if context.model.mesos.framework_removed:
         return context
     event = event_of(context, e.Disconnected)
-    return not_subscribed(context, event.reason, not_ready=event.not_ready)
+    return schedule_resubscribe(context, event.reason, not_ready=event.not_ready)
 
 
-def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) -> Context:
+def schedule_resubscribe(context: Context, reason: str, *, not_ready: bool = False) -> Context:
     """Drop the subscription and its offers, and schedule the next attempt with exponential backoff.
 
     `not_ready` means that the master is still starting.  For a limited time, such attempts are
@@ -108,22 +108,22 @@ def not_subscribed(context: Context, reason: str, *, not_ready: bool = False) ->
         wait = settings.not_ready_again
     else:
         failures = 1 if mesos.subscribed else mesos.failures + 1
-        wait = doubling(settings.subscribe_first, settings.subscribe_most, failures)
+        wait = exponential_backoff(settings.subscribe_first, settings.subscribe_most, failures)
     return context.update(
         mesos=MesosLink(
-            number=mesos.number,
+            subscription_number=mesos.subscription_number,
             reason=reason,
             failures=failures,
             not_ready_since=not_ready_since,
             subscribe_at=context.now + wait,
         ),
         offers={},
-        unreturned={},
+        offers_to_decline={},
         bootstrap=evolve(context.model.bootstrap, holding_since=None),
     )
 
 
-def give_up_framework(context: Context) -> Context:
+def handle_framework_refused(context: Context) -> Context:
     """Exit with the master's error, because it has permanently rejected this framework.
 
     The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
@@ -135,25 +135,31 @@ def give_up_framework(context: Context) -> Context:
     removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
         if not is_new(record) or reads_copies(record) or record.uninstalling:
-            return framework_removed(context, message)
-        return not_subscribed(context.update_record(framework_id=""), message)
+            return mark_framework_removed(context, message)
+        return schedule_resubscribe(context.update_record(framework_id=""), message)
     return context.emit(
         c.Exit(status=1, reason=f"the Mesos master refused this framework: {message}")
     )
 
 
-def framework_removed(context: Context, message: str) -> Context:
+def mark_framework_removed(context: Context, message: str) -> Context:
     """Record that Mesos has removed the framework and all its tasks, and drop its offers."""
-    link = MesosLink(number=context.model.mesos.number, removed=True, reason=message)
-    return context.update(mesos=link, offers={}, unreturned={}).update_bootstrap(holding_since=None)
+    link = MesosLink(
+        subscription_number=context.model.mesos.subscription_number,
+        framework_removed=True,
+        reason=message,
+    )
+    return context.update(mesos=link, offers={}, offers_to_decline={}).update_bootstrap(
+        holding_since=None
+    )
 
 
-def stop(context: Context) -> Context:
+def exit_scheduler(context: Context) -> Context:
     """Exit this scheduler.  The tasks keep running, and the next scheduler takes them over."""
     return context.emit(c.Exit(status=0))
 
 
-def take_master_state(context: Context) -> Context:
+def handle_master_state_read(context: Context) -> Context:
     """Keep the master's list of agents and of frameworks with this framework's name.
 
     Tasks and volumes that the record has not created yet are noted as `unexpected`, because they
@@ -163,7 +169,7 @@ def take_master_state(context: Context) -> Context:
     mesos = context.model.mesos
     unregistered = not context.model.record.framework_id
     state_needed = mesos.subscribed or context.model.store.rebuilding or unregistered
-    if event.subscription != mesos.number or not state_needed:
+    if event.subscription != mesos.subscription_number or not state_needed:
         return context
     record = context.model.record
     own_frameworks = (
@@ -176,19 +182,21 @@ def take_master_state(context: Context) -> Context:
     volume_owners = (
         claim.member for claim in claims if claim and claim == record.claim_of(claim.member)
     )
-    unexpected = context.model.unexpected.union(
+    unexpected = context.model.newer_than_record.union(
         name for name in (*task_ids, *volume_owners) if is_newer(record, name)
     )
-    return context.update(mesos=evolve(mesos, state=event.state, reason=""), unexpected=unexpected)
+    return context.update(
+        mesos=evolve(mesos, master_state=event.state, reason=""), newer_than_record=unexpected
+    )
 
 
-def take_offers(context: Context) -> Context:
+def handle_offers_received(context: Context) -> Context:
     """Hold new offers for the planners, and note the volumes and restarted agents they reveal."""
     model = context.model
     offers = event_of(context, e.OffersReceived).offers
     if model.store.loaded:
-        context = note_volumes(context, offers)
-    context = note_agent_changed(
+        context = save_unknown_volumes(context, offers)
+    context = look_again_after_agent_change(
         context, lambda member: _has_new_agent(member, offers, model.record)
     )
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in offers}
@@ -197,7 +205,7 @@ def take_offers(context: Context) -> Context:
 
 def _has_new_agent(member: Member, offers: Sequence[Offer], record: Record) -> bool:
     """Return whether the member's machine offers its peer port under another agent ID."""
-    machine_offers = of_its_machine(offers, member, record)
+    machine_offers = offers_of_members_machine(offers, member, record)
     new_agent_offers = (offer for offer in machine_offers if offer.agent_id != member.agent_id)
     ranges = port_ranges(resource for offer in new_agent_offers for resource in offer.resources)
     return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
@@ -210,7 +218,7 @@ def drop_offer(context: Context) -> Context:
     )
 
 
-def drop_offers_of_agent(context: Context) -> Context:
+def handle_agent_lost(context: Context) -> Context:
     """Drop the offers of a lost agent, and ask Mesos about the tasks and volumes that it had.
 
     Mesos sends an update for each task that was running there.  But it reports nothing about
@@ -226,10 +234,10 @@ def drop_offers_of_agent(context: Context) -> Context:
         for member in model.record.members
         for task in member.tasks
         if task.agent_id == agent_id
-        and not (model.known_dead(task.id) or task.id in model.out_of_reach)
+        and not (model.known_dead(task.id) or task.id in model.unreachable_since)
     }
     mesos = model.mesos
     if unreported_tasks:
-        mesos = mesos.asking_for(unreported_tasks, context.now)
-    context = note_agent_changed(context, lambda member: member.agent_id == agent_id)
-    return context.update(offers=other_offers, ask_for_gone_at=context.now, mesos=mesos)
+        mesos = mesos.with_reconcile_due(unreported_tasks, context.now)
+    context = look_again_after_agent_change(context, lambda member: member.agent_id == agent_id)
+    return context.update(offers=other_offers, check_gone_agents_at=context.now, mesos=mesos)

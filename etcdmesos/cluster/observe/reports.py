@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from etcdmesos.cluster.observe.copies import take_description
-from etcdmesos.cluster.observe.expiry import take_expiry
+from etcdmesos.cluster.observe.copies import handle_copy_report
+from etcdmesos.cluster.observe.expiry import handle_certificate_report
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, without
 from etcdmesos.cluster.state.record import Member
@@ -26,7 +26,7 @@ from etcdmesos.statemachine.context import event_of
 T = TypeVar("T")
 
 
-def take_message(context: Context) -> Context:
+def handle_executor_report(context: Context) -> Context:
     """Decode an executor's message, and apply it if it is a report on the executor's own task.
 
     Invalid messages are ignored.  Other chart actions handle the other kinds of message.
@@ -37,20 +37,20 @@ def take_message(context: Context) -> Context:
     except BadMessage:
         return context
     if isinstance(report, CopyReport):
-        return take_description(context, report, event.executor_id)
+        return handle_copy_report(context, report, event.executor_id)
     if not isinstance(report, Report | LogReport | CertificateReport):
         return context
-    member = context.model.record.owner(report.task_id)
+    member = context.model.record.member_of_task(report.task_id)
     if member is None or member.tasks[-1].executor_id != event.executor_id:
         return context
     if isinstance(report, CertificateReport):
-        return take_expiry(context, member, report)
+        return handle_certificate_report(context, member, report)
     if isinstance(report, LogReport):
-        logs = _only_member_tasks(context, context.model.logs)
-        return context.update(logs={**logs, report.task_id: report.obstacle})
+        logs = _only_member_tasks(context, context.model.raft_log_problems)
+        return context.update(raft_log_problems={**logs, report.task_id: report.obstacle})
     reports = _only_member_tasks(context, context.model.reports)
-    lost_at = without(context.model.lost_at, member.name)
-    context = context.update(reports={**reports, report.task_id: report}, lost_at=lost_at)
+    lost_at = without(context.model.member_lost_at, member.name)
+    context = context.update(reports={**reports, report.task_id: report}, member_lost_at=lost_at)
     context = _learn_cluster_id(context, report)
     context = _raise_epoch_above(context, report.epoch)
     return _probe_if_seeded(context, member, report)
@@ -59,7 +59,9 @@ def take_message(context: Context) -> Context:
 def _only_member_tasks(context: Context, by_task: Mapping[str, T]) -> dict[str, T]:
     """Return `by_task` without the entries of tasks that no longer belong to a member."""
     return {
-        task_id: value for task_id, value in by_task.items() if context.model.record.owner(task_id)
+        task_id: value
+        for task_id, value in by_task.items()
+        if context.model.record.member_of_task(task_id)
     }
 
 
@@ -72,7 +74,7 @@ def _learn_cluster_id(context: Context, report: Report) -> Context:
     record = context.model.record
     id_missing = record.served and not record.cluster_id and record.restore is None
     is_seed = report.standing in (ExecutorState.SEEDING, ExecutorState.SEEDED)
-    if not (id_missing and report.cluster_id and context.model.in_charge) or is_seed:
+    if not (id_missing and report.cluster_id and context.model.may_change_record) or is_seed:
         return context
     return context.update_record(cluster_id=report.cluster_id)
 
@@ -84,7 +86,7 @@ def _raise_epoch_above(context: Context, epoch: int) -> Context:
     taken over: that one has written the record, so saving the new epoch fails, and this one exits.
     """
     model = context.model
-    if epoch <= model.record.epoch or not model.in_charge:
+    if epoch <= model.record.epoch or not model.may_change_record:
         return context
     leadership = evolve(model.leadership, epoch=epoch + 1)
     return context.update_record(epoch=epoch + 1).update(leadership=leadership)
@@ -94,5 +96,5 @@ def _probe_if_seeded(context: Context, member: Member, report: Report) -> Contex
     """Probe the member at once if it reports that it now serves as the seed of a new cluster."""
     if report.standing is not ExecutorState.SEEDED:
         return context
-    view = evolve(context.model.view(member.name), probe_at=context.now)
-    return context.update(views={**context.model.views, member.name: view})
+    view = evolve(context.model.member_view(member.name), next_probe_at=context.now)
+    return context.update(member_views={**context.model.member_views, member.name: view})

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership.target_size import with_size_given
+from etcdmesos.cluster.membership.target_size import with_cluster_size_flag
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.new_cluster import awaits, reads_copies
 from etcdmesos.cluster.queries.protections import with_protections
@@ -16,19 +16,25 @@ from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context, Model, StoreLink, ended_on_record, still_known
+from etcdmesos.cluster.state.model import (
+    Context,
+    Model,
+    StoreLink,
+    saved_final_statuses,
+    without_obsolete_tasks,
+)
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
-from etcdmesos.cluster.volumes import note_volumes, with_abandoned
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.cluster.volumes import save_unknown_volumes, with_abandoned_volume_warning
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
-FIRST_SAVE = 1
+FIRST_SAVE_SEQUENCE = 1
 """The save that claims an epoch has this sequence number."""
 
 
-def take_record(context: Context) -> Context:
+def handle_record_loaded(context: Context) -> Context:
     """Put the loaded record into the model, apply the flags to it, and claim it with a new epoch.
 
     A standby only keeps the record for its status.  The scheduler exits if its flags do not fit the
@@ -39,9 +45,9 @@ def take_record(context: Context) -> Context:
     leadership = context.model.leadership
     store = context.model.store
     own_epoch = leadership.epoch  # This is 0 until this scheduler has claimed the record.
-    if store.stale or (own_epoch and not leadership.held):
+    if store.read_is_stale or (own_epoch and not leadership.held):
         # The read began before this scheduler became active, or its leadership is suspended.
-        return context.update(store=evolve(store, stale=False))
+        return context.update(store=evolve(store, read_is_stale=False))
     record = loaded or Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
@@ -51,10 +57,10 @@ def take_record(context: Context) -> Context:
     if error := _settings_error(record, settings):
         return context.emit(c.Exit(status=2, reason=error))
     if not leadership.held:
-        standby_link = StoreLink(load_at=context.now + settings.standby_look)
+        standby_link = StoreLink(next_load_at=context.now + settings.standby_look)
         return context.update(record=record, store=standby_link)
     if loaded is None and own_epoch and context.model.record.uninstalling:
-        return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
+        return context.emit(c.Exit(status=0, reason=uninstalled_message(context.model)))
     if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
         reason = f"there is no record of cluster {settings.cluster_name}"
         return context.emit(c.Exit(status=2, reason=reason))
@@ -63,7 +69,7 @@ def take_record(context: Context) -> Context:
         return context.emit(
             c.Exit(status=1, reason="another scheduler has taken over this cluster")
         )
-    if not own_epoch or record.epoch < own_epoch or store.doubtful:
+    if not own_epoch or record.epoch < own_epoch or store.epoch_claim_failed:
         # Claim an epoch above the stored one.  This is also needed if the first claim was not
         # confirmed, because another scheduler may have claimed the same epoch since.
         record = evolve(record, epoch=max(own_epoch, record.epoch + 1), sequence=0)
@@ -75,42 +81,42 @@ def take_record(context: Context) -> Context:
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
     elif settings.run_mode is not RunMode.FORGET:
-        record = with_origin(with_size_given(record, settings), settings)
+        record = with_origin(with_cluster_size_flag(record, settings), settings)
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
     record = with_protections(with_usable_tls(record, settings), context.model)
 
     # Forget dead tasks that the stored record does not have.  If a save failed, their launch was
     # never sent, and their IDs may now be used for real tasks.
-    tasks = still_known(context.model.tasks, record)
+    tasks = without_obsolete_tasks(context.model.tasks, record)
     mesos = context.model.mesos
     context = context.emit(
-        *[c.Acknowledge(status=status) for status in mesos.unacknowledged.values()]
+        *[c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
     )
     context = context.update(
-        mesos=evolve(mesos, unacknowledged={}),
+        mesos=evolve(mesos, unacknowledged_updates={}),
         record=record,
-        tasks={**ended_on_record(record), **tasks},
+        tasks={**saved_final_statuses(record), **tasks},
         # Stop killing tasks that still belong to a member: the save that removed the member may
         # have failed.  The planners repeat any kill that is still needed.
-        kills={
+        pending_kills={
             task_id: kill
-            for task_id, kill in context.model.kills.items()
-            if record.owner(task_id) is None
+            for task_id, kill in context.model.pending_kills.items()
+            if record.member_of_task(task_id) is None
         },
         leadership=evolve(leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
             rebuilding=reads_copies(record)
             or (settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED)),
-            load_at=store.load_at,
+            next_load_at=store.next_load_at,
             saves_failed=store.saves_failed,
         ),
-        attempt_since=context.now,
-        attempt_taken_over=context.model.attempt_taken_over or not own_epoch,
+        start_attempt_since=context.now,
+        start_attempt_inherited=context.model.start_attempt_inherited or not own_epoch,
         joining_since={},
     )
-    return note_volumes(context, [held.offer for held in context.model.offers.values()])
+    return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
 def _correct_for_clock_skew(pause: Pause, unix_now: float) -> Pause:
@@ -132,13 +138,13 @@ def _settings_error(record: Record, settings: Settings) -> str:
             f"{record.framework_name} belongs to cluster {record.cluster_name}"
         )
     if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
-        return mistake_about_tls(record, settings)
+        return missing_ca_error(record, settings)
     if settings.run_mode is RunMode.UNINSTALL and not record.uninstalling:
         return str(uninstall_blocker(record) or "")
     return ""
 
 
-def mistake_about_tls(record: Record, settings: Settings) -> str:
+def missing_ca_error(record: Record, settings: Settings) -> str:
     """Return an error if the members need certificates that this scheduler lacks, or ""."""
     uses_tls = any(member.scheme == "https" for member in record.members)
     if settings.tls is None and uses_tls:
@@ -149,27 +155,29 @@ def mistake_about_tls(record: Record, settings: Settings) -> str:
     return ""
 
 
-def uninstalled(model: Model) -> str:
+def uninstalled_message(model: Model) -> str:
     """Return the final message of an uninstall, with any volumes that could not be destroyed."""
-    return with_abandoned(f"cluster {model.settings.cluster_name} is uninstalled", model.record)
+    return with_abandoned_volume_warning(
+        f"cluster {model.settings.cluster_name} is uninstalled", model.record
+    )
 
 
-def note_exposure(context: Context) -> Context:
+def handle_record_exposed(context: Context) -> Context:
     """Keep, for the status, why other ZooKeeper clients can change the record ("" if they cannot).
 
     Only ZooKeeper's administrator can fix that.
     """
-    return context.update(exposure=event_of(context, e.RecordExposed).reason)
+    return context.update(record_exposure=event_of(context, e.RecordExposed).reason)
 
 
-def take_put_aside(context: Context) -> Context:
+def handle_record_archived(context: Context) -> Context:
     """Exit once the record is archived if the cluster is to be forgotten.  Otherwise load again.
 
     In the second case, -rebuild-record has archived an unreadable record, and builds a new one.
     """
     name = event_of(context, e.RecordPutAside).name
     settings = context.model.settings
-    if settings.run_mode is RunMode.FORGET or context.model.operator_task.forgetting:
+    if settings.run_mode is RunMode.FORGET or context.model.operator_task.forget_requested:
         reason = (
             f"the record of cluster {settings.cluster_name} was archived as {name}; the next "
             "scheduler to start will bootstrap a new cluster"
@@ -229,7 +237,7 @@ def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
     return evolve(in_memory, leaving=stored.leaving, renewal=stored.renewal)
 
 
-def note_record_unavailable(context: Context) -> Context:
+def handle_record_unavailable(context: Context) -> Context:
     """Retry a failed read of the record later.  A damaged record needs the operator.
 
     The active scheduler exits if it is denied access, or if a newer version wrote the record.  A
@@ -237,8 +245,8 @@ def note_record_unavailable(context: Context) -> Context:
     """
     event = event_of(context, e.RecordUnavailable)
     store = context.model.store
-    if store.stale:
-        return context.update(store=evolve(store, stale=False))
+    if store.read_is_stale:
+        return context.update(store=evolve(store, read_is_stale=False))
     reason = event.reason
     if event.forbidden and context.model.leadership.held:
         return context.emit(c.Exit(status=1, reason=reason))
@@ -250,11 +258,15 @@ def note_record_unavailable(context: Context) -> Context:
         reason += "; making no changes until you restore the record or use -rebuild-record"
     wait = context.model.settings.read_record_again
     return context.update(
-        store=StoreLink(reason=reason, load_at=context.now + wait, doubtful=store.doubtful)
+        store=StoreLink(
+            reason=reason,
+            next_load_at=context.now + wait,
+            epoch_claim_failed=store.epoch_claim_failed,
+        )
     )
 
 
-def note_save_failed(context: Context) -> Context:
+def handle_save_failed(context: Context) -> Context:
     """Reload the record after a failed save, because it is unknown which version is stored.
 
     Exit instead if another scheduler has written the record, or if this one may not write it.
@@ -269,14 +281,14 @@ def note_save_failed(context: Context) -> Context:
         return context.emit(c.Exit(status=1, reason=event.reason))
     store = context.model.store
     settings = context.model.settings
-    soon_after_reload = context.now < store.load_at + settings.save_again_most
+    soon_after_reload = context.now < store.next_load_at + settings.save_again_most
     failures = store.saves_failed + 1 if soon_after_reload else 1
-    wait = doubling(settings.save_again_first, settings.save_again_most, failures)
+    wait = exponential_backoff(settings.save_again_first, settings.save_again_most, failures)
     return context.update(
         store=StoreLink(
             reason=event.reason,
-            load_at=context.now + wait,
-            doubtful=context.model.record.sequence == FIRST_SAVE,
+            next_load_at=context.now + wait,
+            epoch_claim_failed=context.model.record.sequence == FIRST_SAVE_SEQUENCE,
             saves_failed=failures,
         )
     )

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.membership.absence import missed_anew
-from etcdmesos.cluster.missing_data import note_missed, note_turned_up
-from etcdmesos.cluster.observe.copies import with_down
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.absence import reset_absence_timer
+from etcdmesos.cluster.missing_data import record_data_not_found, record_data_reappeared
+from etcdmesos.cluster.observe.copies import record_etcd_down_cause
 from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.busy_members import may_load_data
 from etcdmesos.cluster.queries.health import assess, serves_others
@@ -24,22 +24,28 @@ from etcdmesos.cluster.queries.members import dead_names, silent_for
 from etcdmesos.cluster.queries.missing_data import found_no_data
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.stale_record import is_newer, member_name
-from etcdmesos.cluster.reason import Reason, of_an_end
+from etcdmesos.cluster.reason import Reason, member_death_reason
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without
-from etcdmesos.cluster.state.record import BY_DRAIN, NOWHERE, Member, Step
-from etcdmesos.mesos.containers import with_work_dir
+from etcdmesos.cluster.state.model import (
+    EXECUTOR_RUNNING_STATES,
+    Context,
+    Model,
+    without,
+    without_obsolete_tasks,
+)
+from etcdmesos.cluster.state.record import BY_DRAIN, UNKNOWN_AGENT_PREFIX, Member, Step
+from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
-from etcdmesos.protocol.member_spec import DOWN, DRAINING, said_with
+from etcdmesos.protocol.member_spec import DOWN, DRAINING, parse_update_data
 from etcdmesos.statemachine.context import event_of
-from etcdmesos.untrusted_text import cut_name
+from etcdmesos.untrusted_text import truncate_name
 
-FORMER_TASKS = 20
+MAX_FORMER_TASKS = 20
 """This many exited tasks of former members are remembered, so that their logs can be requested."""
 
 
-def take_task_update(context: Context) -> Context:
+def handle_task_updated(context: Context) -> Context:
     """Acknowledge a task's status update, keep it, and apply it to the task's member."""
     status = event_of(context, e.TaskUpdated).status
     if status.uuid:
@@ -47,54 +53,62 @@ def take_task_update(context: Context) -> Context:
     if status.state is TaskState.GONE_BY_OPERATOR:
         context = context.update(gone_agents=context.model.gone_agents | {status.agent_id})
     mesos = context.model.mesos
-    updated_link = evolve(mesos, unaccounted=mesos.unaccounted - {status.task_id})
+    updated_link = evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {status.task_id})
     if context.model.known_dead(status.task_id) and not _disproves_death(context.model, status):
         return _handle_update_after_death(context.update(mesos=updated_link), status)
     if _rejects_duplicate_launch(context, status):
-        return context.update(mesos=updated_link.asking_for([status.task_id], context.now))
+        return context.update(mesos=updated_link.with_reconcile_due([status.task_id], context.now))
     known_tasks = context.model.tasks
     previous = known_tasks.get(status.task_id)
-    if previous is not None and status.over and status.task_id in context.model.down:
+    if previous is not None and status.terminal and status.task_id in context.model.etcd_down:
         # Its etcd was down, so keep the problem that it had to be killed for.
-        status = evolve(status, last_words=previous.complaint)
+        status = evolve(status, last_words=previous.health_problem)
     if previous is not None and previous.network:
         status = evolve(status, network=previous.network)  # Only some updates name the network.
     if previous is None:
-        known_tasks = still_known(known_tasks, context.model.record, FORMER_TASKS)
+        known_tasks = without_obsolete_tasks(known_tasks, context.model.record, MAX_FORMER_TASKS)
     latest = status
     if previous is not None and previous.state is status.state and not status.uuid:
         # The master repeats the state without the executor's message and data, so keep those.
-        still_unhealthy = previous.complaint and status.healthy is False
+        still_unhealthy = previous.health_problem and status.healthy is False
         latest = previous if still_unhealthy else evolve(status, data=previous.data)
     context = context.update(tasks={**known_tasks, status.task_id: latest}, mesos=updated_link)
     context = _match_unrecorded_task(context, status)
     context = _track_reachability(context, status)
     context = _track_etcd_down(context, status)
-    member = context.model.record.owner(status.task_id)
+    member = context.model.record.member_of_task(status.task_id)
     if member is None:
         return _handle_stray_update(context, status)
-    if previous is not None and previous.state in TAKES_ORDERS and status.state not in TAKES_ORDERS:
-        lost_at = {member.name: context.now, **context.model.lost_at}
+    if (
+        previous is not None
+        and previous.state in EXECUTOR_RUNNING_STATES
+        and status.state not in EXECUTOR_RUNNING_STATES
+    ):
+        lost_at = {member.name: context.now, **context.model.member_lost_at}
         members_lost_at = {
             name: at for name, at in lost_at.items() if context.model.record.member(name)
         }
-        context = _probe_now(context.update(lost_at=members_lost_at), member)
+        context = _probe_now(context.update(member_lost_at=members_lost_at), member)
     elif context.model.record.reseed and _agent_is_back(previous, status):
-        context = context.update(lost_at={**context.model.lost_at, member.name: context.now})
+        context = context.update(
+            member_lost_at={**context.model.member_lost_at, member.name: context.now}
+        )
     finished_loading = (
         previous is not None and may_load_data(previous) and not may_load_data(latest)
     )
-    if finished_loading and not status.out_of_reach:
+    if finished_loading and not status.unreachable:
         # The time that etcd needed to load its data must not count as absence.
-        context = missed_anew(context, member.name)
-    if status.silent_end and (previous is None or previous.state is TaskState.STAGING):
+        context = reset_absence_timer(context, member.name)
+    if status.failure_reported_by_agent and (
+        previous is None or previous.state is TaskState.STAGING
+    ):
         context = _read_executor_stderr(context, member, status)
     return _handle_member_update(context, member, status)
 
 
 def _agent_is_back(previous: TaskStatus | None, status: TaskStatus) -> bool:
     """Return whether an agent is back to report an exit, and may still have the member's data."""
-    return status.dead and (previous is None or previous.out_of_reach) and not found_no_data(status)
+    return status.dead and (previous is None or previous.unreachable) and not found_no_data(status)
 
 
 def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
@@ -106,7 +120,11 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
     """
     record = context.model.record
     member = record.member(member_name(status.task_id))
-    if member is not None and member.agent_id.startswith(NOWHERE) and status.state in ALIVE:
+    if (
+        member is not None
+        and member.agent_id.startswith(UNKNOWN_AGENT_PREFIX)
+        and status.state in ALIVE
+    ):
         placeholder = member.tasks[-1]
         task = evolve(
             placeholder,
@@ -117,12 +135,12 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
         matched = evolve(member, agent_id=task.agent_id, tasks=(task,))
         mesos = context.model.mesos
         context = context.update(
-            out_of_reach=without(context.model.out_of_reach, placeholder.id),
-            mesos=evolve(mesos, unaccounted=mesos.unaccounted - {placeholder.id}),
+            unreachable_since=without(context.model.unreachable_since, placeholder.id),
+            mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {placeholder.id}),
         )
         return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
-    if record.owner(status.task_id) is None and is_newer(record, status.task_id):
-        return context.update(unexpected=context.model.unexpected | {status.task_id})
+    if record.member_of_task(status.task_id) is None and is_newer(record, status.task_id):
+        return context.update(newer_than_record=context.model.newer_than_record | {status.task_id})
     return context
 
 
@@ -131,33 +149,37 @@ def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
 
     The master's own updates lack that, so they count only if the task is healthy or has exited.
     """
-    if not (status.uuid or status.healthy or status.over):
+    if not (status.uuid or status.healthy or status.terminal):
         return context
-    return with_down(context, status.task_id, said_with(status.data).get(DOWN, ""))
+    return record_etcd_down_cause(
+        context, status.task_id, parse_update_data(status.data).get(DOWN, "")
+    )
 
 
 def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
-    """Acknowledge a status update, or leave that to `take_record` if it cannot be saved now.
+    """Acknowledge a status update, or leave that to `handle_record_loaded` if it cannot be saved now.
 
     Mesos resends an update until it is acknowledged, so the next scheduler cannot miss it.
     """
-    if context.model.in_charge:
+    if context.model.may_change_record:
         return context.emit(c.Acknowledge(status=status))
     mesos = context.model.mesos
     return context.update(
-        mesos=evolve(mesos, unacknowledged={**mesos.unacknowledged, status.uuid: status})
+        mesos=evolve(
+            mesos, unacknowledged_updates={**mesos.unacknowledged_updates, status.uuid: status}
+        )
     )
 
 
 def _disproves_death(model: Model, status: TaskStatus) -> bool:
     """Return whether `status` shows a task running that only the master had reported as gone."""
-    return model.tasks[status.task_id].hearsay and status.state in ALIVE
+    return model.tasks[status.task_id].presumed_gone and status.state in ALIVE
 
 
 def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
     """Ignore a late update of a task that is proven dead, but let a final one end its kill."""
-    if status.over:
-        return context.update(kills=without(context.model.kills, status.task_id))
+    if status.terminal:
+        return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
     return context
 
 
@@ -176,20 +198,26 @@ def _track_reachability(context: Context, status: TaskStatus) -> Context:
 
     When a task becomes unreachable, the backoff for asking Mesos about such tasks starts over.
     """
-    unreachable = context.model.out_of_reach
+    unreachable = context.model.unreachable_since
     mesos = context.model.mesos
-    abandoned = context.model.abandoned
-    if not status.out_of_reach:
+    abandoned = context.model.tasks_of_unregistered_agents
+    if not status.unreachable:
         unreachable = without(unreachable, status.task_id)
-        return context.update(out_of_reach=unreachable, abandoned=abandoned - {status.task_id})
+        return context.update(
+            unreachable_since=unreachable, tasks_of_unregistered_agents=abandoned - {status.task_id}
+        )
     if status.state is TaskState.LOST:
         # Its agent has unregistered.  Mesos reports that only once, and UNKNOWN from then on.
-        context = context.update(abandoned=abandoned | {status.task_id})
+        context = context.update(tasks_of_unregistered_agents=abandoned | {status.task_id})
     if status.task_id in unreachable:
         return context
     wait = context.model.settings.reconcile_first
-    link = evolve(mesos, reconcile_away_at=context.now + wait, reconcile_away_wait=wait * 2)
-    return context.update(out_of_reach={**unreachable, status.task_id: context.now}, mesos=link)
+    link = evolve(
+        mesos, reconcile_unreachable_at=context.now + wait, reconcile_unreachable_wait=wait * 2
+    )
+    return context.update(
+        unreachable_since={**unreachable, status.task_id: context.now}, mesos=link
+    )
 
 
 def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
@@ -198,51 +226,51 @@ def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
     `plan_kills` kills it while it runs.  That stops while it is unreachable, which may be forever.
     If its agent returns, Mesos reports it as running again.
     """
-    if status.over:
+    if status.terminal:
         return context.update(
-            kills=without(context.model.kills, status.task_id),
+            pending_kills=without(context.model.pending_kills, status.task_id),
             tasks=without(context.model.tasks, status.task_id),
-            out_of_reach=without(context.model.out_of_reach, status.task_id),
+            unreachable_since=without(context.model.unreachable_since, status.task_id),
         )
     if status.state in ALIVE:
         return context
-    return context.update(kills=without(context.model.kills, status.task_id))
+    return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
 
 
 def _handle_member_update(context: Context, member: Member, status: TaskStatus) -> Context:
     """Update `member` in the record according to the new status of one of its tasks."""
     if status.uuid:
         # The task has really changed, which explains recent elections: they are not flapping.
-        context = context.update(terms=context.model.terms.explained())
+        context = context.update(terms=context.model.terms.without_rises())
     if status.dead:
-        return take_end(_save_data_state_at_exit(context, member, status), status)
-    if status.over:
+        return record_task_death(_save_data_state_at_exit(context, member, status), status)
+    if status.terminal:
         # Only the master says that the task is gone, so check whether the member still answers.
-        return take_silence(_probe_now(context, member), member)
+        return confirm_death_if_silent(_probe_now(context, member), member)
     if status.state in ALIVE:
-        record = context.model.record.without_end(status.task_id)
+        record = context.model.record.without_task_exit(status.task_id)
         context = context.update(record=record)
-        member = record.owner(status.task_id) or member
+        member = record.member_of_task(status.task_id) or member
     if status.state is TaskState.RUNNING:
         context = _probe_now(_mark_cluster_served(context, member), member)
     if status.state not in (TaskState.STARTING, TaskState.RUNNING):
         return context
     context, member = _forget_earlier_tasks(context, member, status)
-    if member.data_gone and status.task_id not in context.model.down:
+    if member.data_gone and status.task_id not in context.model.etcd_down:
         # The data is back, because an executor reports nothing before it has taken over the data.
-        context = note_turned_up(context) if status.uuid else context
+        context = record_data_reappeared(context) if status.uuid else context
         member = evolve(member, data_gone=False)
     if context.model.record.deferred_restore is not None:
         context = context.update_record(deferred_restore=None)
-    details = said_with(status.data)
+    details = parse_update_data(status.data)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
     # that was unreachable.
-    drained = DRAINING in details and status.task_id not in context.model.kills
+    drained = DRAINING in details and status.task_id not in context.model.pending_kills
     updated = evolve(
-        advance(member, "started"),
+        advance_member(member, "started"),
         hostname=_launch_hostname(member, status),
         sandbox=details.get("sandbox", member.sandbox),
-        etcd_version=cut_name(details.get("etcd_version", member.etcd_version)),
+        etcd_version=truncate_name(details.get("etcd_version", member.etcd_version)),
         leaving=BY_DRAIN if drained else member.leaving,
     )
     return context.update_member(updated)
@@ -276,9 +304,9 @@ def _forget_earlier_tasks(
     mesos = context.model.mesos
     return context.update_member(member).update(
         tasks=without(model.tasks, *earlier_ids),
-        out_of_reach=without(model.out_of_reach, *earlier_ids),
-        abandoned=model.abandoned.difference(earlier_ids),
-        mesos=evolve(mesos, unaccounted=mesos.unaccounted.difference(earlier_ids)),
+        unreachable_since=without(model.unreachable_since, *earlier_ids),
+        tasks_of_unregistered_agents=model.tasks_of_unregistered_agents.difference(earlier_ids),
+        mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks.difference(earlier_ids)),
     ), member
 
 
@@ -288,15 +316,15 @@ def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatu
     The update names the agent's work directory, which a rebuilt record lacks, and which a container
     with an image needs.
     """
-    details = said_with(status.data)
+    details = parse_update_data(status.data)
     # A machine with another name may merely have the address of the machine with the data, so it
     # cannot prove that the data is gone.
     same_hostname = _launch_hostname(member, status) == member.hostname
     same_machine = same_hostname and not found_by_name_only(member)
     data_gone = found_no_data(status) and same_machine
-    sandbox = with_work_dir(member.sandbox, details.get("sandbox", ""))
+    sandbox = absolute_sandbox_path(member.sandbox, details.get("sandbox", ""))
     if data_gone:
-        context = note_missed(context, member)
+        context = record_data_not_found(context, member)
     elif status.state is TaskState.KILLED or status.task_id != member.tasks[-1].id:
         data_gone = member.data_gone  # A killed or earlier task says nothing new about the data.
     return context.update_member(evolve(member, sandbox=sandbox, data_gone=data_gone))
@@ -308,7 +336,7 @@ def _launch_hostname(member: Member, status: TaskStatus) -> str:
     return launch_config.get(MACHINE, member.hostname)
 
 
-def take_silence(context: Context, member: Member) -> Context:
+def confirm_death_if_silent(context: Context, member: Member) -> Context:
     """Mark tasks that only the master reports as gone as dead, once their member is silent too.
 
     The master's report alone is no proof: the agent may be cut off from the master only.
@@ -319,30 +347,30 @@ def take_silence(context: Context, member: Member) -> Context:
         return context
     for task in member.tasks:
         status = model.tasks.get(task.id)
-        if status is not None and status.over and not status.dead:
-            context = take_end(context, evolve(status, confirmed=True))
+        if status is not None and status.terminal and not status.dead:
+            context = record_task_death(context, evolve(status, confirmed=True))
     return context
 
 
-def take_end(context: Context, status: TaskStatus) -> Context:
+def record_task_death(context: Context, status: TaskStatus) -> Context:
     """Save that a member's task is proven dead, because Mesos may never report that again."""
     model = context.model
     # Stop reconciling the task: no more updates will come, and the master may not know it.
-    unaccounted = model.mesos.unaccounted - {status.task_id}
+    unaccounted = model.mesos.unreconciled_tasks - {status.task_id}
     updated = context.update(
-        mesos=evolve(model.mesos, unaccounted=unaccounted),
+        mesos=evolve(model.mesos, unreconciled_tasks=unaccounted),
         tasks={**model.tasks, status.task_id: status},
-        record=model.record.with_end(status.task_id, status.state.value),
+        record=model.record.with_task_exit(status.task_id, status.state.value),
         counters=evolve(model.counters, failed=model.counters.failed + 1),
-        kills=without(model.kills, status.task_id),
-        out_of_reach=without(model.out_of_reach, status.task_id),
+        pending_kills=without(model.pending_kills, status.task_id),
+        unreachable_since=without(model.unreachable_since, status.task_id),
     )
     new_model = updated.model
     if not quorum_impossible(configurations(new_model.record), dead_names(new_model), frozenset()):
         return updated
     # Too many voters are dead for a quorum.  Test writes that succeeded until now must not count as
     # proof that restarted members can commit writes.
-    return updated.update(progress=evolve(new_model.progress, lost_at=context.now))
+    return updated.update(write_probe=evolve(new_model.write_probe, quorum_lost_at=context.now))
 
 
 def _read_executor_stderr(context: Context, member: Member, status: TaskStatus) -> Context:
@@ -356,15 +384,17 @@ def _read_executor_stderr(context: Context, member: Member, status: TaskStatus) 
     )
 
 
-def take_last_words(context: Context) -> Context:
+def handle_executor_stderr(context: Context) -> Context:
     """Add the last lines of an executor's stderr to the explanation of its task's failure."""
     event = event_of(context, e.LastWordsRead)
     if not event.text:
         return context
-    return explain_end(context, event.member, event.status, f"its stderr ends with: {event.text}")
+    return explain_task_exit(
+        context, event.member, event.status, f"its stderr ends with: {event.text}"
+    )
 
 
-def explain_end(context: Context, name: str, status: TaskStatus, explanation: str) -> Context:
+def explain_task_exit(context: Context, name: str, status: TaskStatus, explanation: str) -> Context:
     """Append `explanation` wherever the model describes this exit of a task of the member `name`.
 
     That is in the task's status, and in the last failure of a bootstrap or of adding a member.
@@ -373,18 +403,20 @@ def explain_end(context: Context, name: str, status: TaskStatus, explanation: st
     explained = evolve(status, last_words=explanation)
     if model.tasks.get(status.task_id) == status:
         context = context.update(tasks={**model.tasks, status.task_id: explained})
-    old_reason = of_an_end(name, status)
-    new_reason = of_an_end(name, explained)
+    old_reason = member_death_reason(name, status)
+    new_reason = member_death_reason(name, explained)
 
     def with_explanation(failure: tuple[Reason, ...]) -> tuple[Reason, ...]:
         return tuple(new_reason if reason == old_reason else reason for reason in failure)
 
-    attempts = evolve(model.attempts, last_failure=with_explanation(model.attempts.last_failure))
+    attempts = evolve(
+        model.add_attempts, last_failure=with_explanation(model.add_attempts.last_failure)
+    )
     context = context.update_bootstrap(last_failure=with_explanation(model.bootstrap.last_failure))
-    return context.update(attempts=attempts)
+    return context.update(add_attempts=attempts)
 
 
 def _probe_now(context: Context, member: Member) -> Context:
     """Probe `member` now instead of at the next interval."""
-    view = evolve(context.model.view(member.name), probe_at=context.now)
-    return context.update(views={**context.model.views, member.name: view})
+    view = evolve(context.model.member_view(member.name), next_probe_at=context.now)
+    return context.update(member_views={**context.model.member_views, member.name: view})

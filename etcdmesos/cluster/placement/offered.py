@@ -10,7 +10,7 @@ from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.selection import avoided_at, backed_off_at, ports_of_failures
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.state.model import Model, without
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import Offer, Unavailability
 from etcdmesos.mesos.resources import without_ports
@@ -19,19 +19,19 @@ MAINTENANCE = "maintenance"
 """Operators see this as the reason why an agent cannot take a member."""
 
 
-def usable(model: Model, now: float) -> list[Offer]:
+def usable_offers(model: Model, now: float) -> list[Offer]:
     """Return the held offers of the agents on which a new member may be launched now."""
-    occupied_agents = model.agents_of_the_past() | _agents_of_leaving_members(model)
+    occupied_agents = model.agents_with_former_members() | _agents_of_leaving_members(model)
     unix_time = model.unix_time(now)
     return [
         without_members_ports(model, held.offer)
         for held in model.offers.values()
         if held.offer.agent_id not in occupied_agents
-        and not goes_down(model, held.offer.unavailability, unix_time)
+        and not maintenance_is_near(model, held.offer.unavailability, unix_time)
     ]
 
 
-def goes_down(model: Model, window: Unavailability | None, unix_time: float) -> bool:
+def maintenance_is_near(model: Model, window: Unavailability | None, unix_time: float) -> bool:
     """Return whether the maintenance `window` has begun, or begins so soon that members must move.
 
     The machines of all members may go down at once.  So the lead time lets all be replaced one
@@ -41,10 +41,12 @@ def goes_down(model: Model, window: Unavailability | None, unix_time: float) -> 
     return window is not None and window.start - lead_seconds <= unix_time < window.end
 
 
-def places_for(model: Model, offers: Sequence[Offer], count: int, now: float) -> tuple[Place, ...]:
+def places_for(
+    model: Model, offers: Sequence[Offer], count: int, now: float
+) -> tuple[Placement, ...]:
     """Return placements on `offers` for up to `count` new members, beside the current members."""
     unix_time = model.unix_time(now)
-    return places.choose(
+    return places.choose_placements(
         offers,
         count,
         model.settings,
@@ -58,23 +60,29 @@ def places_for(model: Model, offers: Sequence[Offer], count: int, now: float) ->
     )
 
 
-def room(model: Model, count: int, now: float, skipped_agents: Collection[str] = ()) -> int:
+def count_placeable_members(
+    model: Model, count: int, now: float, skipped_agents: Collection[str] = ()
+) -> int:
     """Return how many of `count` new members fit on the agents that are not skipped."""
-    offers = [offer for offer in usable(model, now) if offer.agent_id not in skipped_agents]
-    return places.room(offers, count, model.settings, _staying_members(model))
+    offers = [offer for offer in usable_offers(model, now) if offer.agent_id not in skipped_agents]
+    return places.count_placements(offers, count, model.settings, _staying_members(model))
 
 
-def excluded(model: Model, count: int, now: float) -> dict[str, str]:
+def excluded_agent_reasons(model: Model, count: int, now: float) -> dict[str, str]:
     """Return, by agent ID, why an agent cannot take any of the next `count` members.
 
     This covers agents whose offers are held, were declined recently, or are never made.
     """
     settings = model.settings
     members = _staying_members(model)
-    by_constraint = places.excluded(usable(model, now), count, settings, members)
+    by_constraint = places.excluded_by_constraints(
+        usable_offers(model, now), count, settings, members
+    )
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
     never_offered = (
-        without(model.mesos.state.withheld, *offering_agents) if model.mesos.state else {}
+        without(model.mesos.master_state.withheld, *offering_agents)
+        if model.mesos.master_state
+        else {}
     )
     # Leave out the agents that already have a member, because no fix would let them take another.
     occupied_agents = [
@@ -87,7 +95,9 @@ def excluded(model: Model, count: int, now: float) -> dict[str, str]:
 
 def _staying_members(model: Model) -> tuple[Member, ...]:
     """Return the members that count for constraints: those on Mesos that are not being replaced."""
-    return tuple([m for m in model.record.members if not m.leaves_alone and m.outside is None])
+    return tuple(
+        [m for m in model.record.members if not m.leaves_individually and m.outside is None]
+    )
 
 
 def _agents_of_leaving_members(model: Model) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""This module turns offers into placements (`Place`), each with an agent and a member's resources.
+"""This module turns offers into placements (`Placement`), each with an agent and a member's resources.
 
 It runs at every step while offers are held, mostly to find that they are not enough yet.  So an
 agent's capacity is computed from sums alone, and resources are taken out of offers only after an
@@ -14,24 +14,24 @@ from attrs import define, evolve
 from etcdmesos.cluster.placement.disks import take_volume_disk, volume_capacity
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
 from etcdmesos.cluster.state.constraints import first_violated
-from etcdmesos.cluster.state.placement import Lack, Place, Shortage
+from etcdmesos.cluster.state.placement import Placement, Shortage, ShortageKind
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import (
     Claim,
     Resource,
-    Sums,
+    ResourceTotals,
     claim_of,
-    claimed,
+    claimed_resources,
     lowest_ports,
-    opened,
     port_ranges,
+    resource_totals,
     subtract_scalars,
-    sums,
     take_ports,
     take_scalar,
     volume_id,
+    with_claim_usable,
 )
 
 PORTS = 2
@@ -52,7 +52,7 @@ class _Pool:
     used_ports: set[int]
 
 
-def choose(
+def choose_placements(
     offers: Iterable[Offer],
     count: int,
     settings: Settings,
@@ -61,7 +61,7 @@ def choose(
     avoided: Collection[str] = (),
     doubtful: Mapping[str, frozenset[int]] = {},
     leaving: Collection[str] = (),
-) -> tuple[Place, ...]:
+) -> tuple[Placement, ...]:
     """Return placements for up to `count` new members, beside the members that are `placed`.
 
     The placements satisfy `settings.constraints` in the order returned.  With
@@ -84,9 +84,9 @@ def choose(
     return tuple(places)
 
 
-def own_place(
+def restart_placement(
     offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
-) -> Place | None:
+) -> Placement | None:
     """Return a placement for restarting `member` with its ports and volume, or None if none fits.
 
     `offers` must be those of the member's machine, whose agent may have a new ID by now.  `claim`
@@ -97,8 +97,8 @@ def own_place(
     for pool in _pools_by_agent(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
         wanted_memory = settings.memory
-        settings = _limit_to_reservation(settings, claimed(pool.resources, claim))
-        pool.resources = opened(pool.resources, claim)
+        settings = _limit_to_reservation(settings, claimed_resources(pool.resources, claim))
+        pool.resources = with_claim_usable(pool.resources, claim)
         # The reserved memory is enough, but use the full amount if the agent has it.
         with_wanted_memory = evolve(settings, memory=wanted_memory)
         settings = with_wanted_memory if _capacity(pool.resources, with_wanted_memory) else settings
@@ -116,8 +116,8 @@ def restart_shortage(
 ) -> Shortage | None:
     """Return what the `offers` of the member's machine lack for a restart, or None."""
     resources = tuple(resource for offer in offers for resource in offer.resources)
-    settings = _limit_to_reservation(settings, claimed(resources, claim))
-    offer = evolve(offers[0], resources=opened(resources, claim))
+    settings = _limit_to_reservation(settings, claimed_resources(resources, claim))
+    offer = evolve(offers[0], resources=with_claim_usable(resources, claim))
     offered_ports = port_ranges(offer.resources)
     port_problems = [
         f"port {port} is unavailable"
@@ -125,12 +125,16 @@ def restart_shortage(
         if not any(r.begin <= port <= r.end for r in offered_ports)
     ]
     if member.volume and all(volume_id(resource) != claim.volume_id for resource in resources):
-        return Shortage(Lack.VOLUME, " and ".join([*port_problems, "its volume is missing"]))
-    text = " and ".join(port_problems or lacking([offer], settings).values())
-    return Shortage(Lack.CAPACITY, text) if text else None
+        return Shortage(
+            ShortageKind.VOLUME, " and ".join([*port_problems, "its volume is missing"])
+        )
+    text = " and ".join(port_problems or shortages_by_agent([offer], settings).values())
+    return Shortage(ShortageKind.CAPACITY, text) if text else None
 
 
-def of_its_machine(offers: Sequence[Offer], member: Member, record: Record) -> list[Offer]:
+def offers_of_members_machine(
+    offers: Sequence[Offer], member: Member, record: Record
+) -> list[Offer]:
     """Return the offers of the machine on which `member` ran.
 
     A reboot may change the machine's agent ID, name and address.  The best evidence is the member's
@@ -167,7 +171,11 @@ def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...
     It needs no new volume and no metrics port.  What is reserved for it is enough, even if new
     members get more.
     """
-    reserved = sums(opened(own_resources, claim_of(own_resources[0]))) if own_resources else Sums()
+    reserved = (
+        resource_totals(with_claim_usable(own_resources, claim_of(own_resources[0])))
+        if own_resources
+        else ResourceTotals()
+    )
     return evolve(
         settings,
         volumes=None,
@@ -178,17 +186,17 @@ def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...
     )
 
 
-def room(
+def count_placements(
     offers: Iterable[Offer],
     count: int,
     settings: Settings,
     placed: Sequence[Placed] = (),
 ) -> int:
-    """Return for how many of `count` new members `choose` would find a placement."""
+    """Return for how many of `count` new members `choose_placements` would find a placement."""
     return len(_select_agents(_pools_by_agent(offers), count, settings, placed))
 
 
-def excluded(
+def excluded_by_constraints(
     offers: Iterable[Offer],
     count: int,
     settings: Settings,
@@ -218,26 +226,26 @@ def excluded(
     }
 
 
-def suitable(offer: Offer, settings: Settings) -> bool:
+def member_fits_offer(offer: Offer, settings: Settings) -> bool:
     """Return whether a member would fit into this offer alone."""
-    return not lacking([offer], settings)
+    return not shortages_by_agent([offer], settings)
 
 
-def shortage(offers: Iterable[Offer], settings: Settings) -> str:
+def describe_shortages(offers: Iterable[Offer], settings: Settings) -> str:
     """Describe what each agent of `offers` lacks for a member.  Return "" if all have room."""
     offers = tuple(offers)
     hosts = {offer.agent_id: offer.hostname for offer in offers}
-    missing = lacking(offers, settings)
+    missing = shortages_by_agent(offers, settings)
     return ", ".join(f"{hosts[agent]} ({description})" for agent, description in missing.items())
 
 
-def lacking(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
+def shortages_by_agent(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
     """Return, by agent ID, a text that says what the agent lacks for a member, if anything."""
     missing = {}
     for agent, pool in _pools_by_agent(offers).items():
         if _capacity(pool.resources, settings):
             continue
-        offered = sums(pool.resources)
+        offered = resource_totals(pool.resources)
         needs = (
             ("cpus", offered.cpus, settings.cpus),
             ("mem", offered.mem, settings.memory),
@@ -293,7 +301,7 @@ def _select_agents(
 
 def _capacity(resources: tuple[Resource, ...], settings: Settings) -> int:
     """Return how many members fit into `resources`, however they are split by role or offer."""
-    offered = sums(resources)
+    offered = resource_totals(resources)
     needs = (
         (offered.cpus, _thousandths(settings.cpus)),
         (offered.mem, _thousandths(settings.memory)),
@@ -338,7 +346,7 @@ def _free_ports(pool: _Pool, count: int, failed_ports: frozenset[int]) -> tuple[
     return tuple(sorted(free, key=lambda port: port in failed_ports)[:count])
 
 
-def _take_placement(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Place:
+def _take_placement(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> Placement:
     """Take one member's resources out of `pool`, and return its placement.
 
     Raises ValueError if the member does not fit.
@@ -360,7 +368,7 @@ def _take_placement(pool: _Pool, settings: Settings, ports: tuple[int, ...]) -> 
     pool.resources = rest
     pool.used_ports |= {*ports}
     offer = pool.offers[0]
-    return Place(
+    return Placement(
         offer_ids=tuple(o.id for o in pool.offers),
         agent_id=offer.agent_id,
         hostname=offer.hostname,

@@ -19,7 +19,7 @@ from attrs import define, field, frozen
 from etcdmesos.cluster.state.constraints import Agent, Constraint, Operator
 from etcdmesos.cluster.state.placement import AgentFailures, Failure
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 MAX_SEARCH_STEPS = 2000
 """After this many steps, the search stops and returns its best result."""
@@ -75,7 +75,7 @@ def select(
         for candidate in candidates
         if candidate.room > 0
         and all(
-            constraint.admits(value, values if constraint.lasting else ())
+            constraint.admits(value, values if constraint.rejection_is_final else ())
             for constraint, value, values in zip(
                 constraints, candidate.values, used_values, strict=True
             )
@@ -264,7 +264,7 @@ def back_off_from(
     for agent, ports in failed.items():
         previous = recent.get(agent, _NO_FAILURES)
         failures = previous.failures + (failure is not Failure.ADDITION)
-        seconds = doubling(settings.agent_backoff, max_backoff, max(1, failures))
+        seconds = exponential_backoff(settings.agent_backoff, max_backoff, max(1, failures))
         recent[agent] = AgentFailures(
             failures=failures, until=now + seconds, last=failure, ports=previous.ports | ports
         )

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member
 
 
 def is_readdressed(model: Model, member: Member) -> bool:
     """Return whether an executor has found the member's data at another address."""
-    if member.address == member.host or READS_ONLY in member.given:
+    if member.address == member.host or READS_ONLY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
-    return status is not None and status.state in TAKES_ORDERS
+    return status is not None and status.state in EXECUTOR_RUNNING_STATES
 
 
 def readdressed_names(model: Model) -> frozenset[str]:

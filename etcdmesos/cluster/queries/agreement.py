@@ -11,13 +11,13 @@ def all_voters_agree(model: Model) -> bool:
 
     A voter that sent no hash may be the corrupt member.
     """
-    hashes = model.comparison.last.hashes
+    hashes = model.comparison.last_result.hashes
     return majority_agrees(model) and all(voter.name in hashes for voter in voters(model.record))
 
 
 def majority_agrees(model: Model) -> bool:
     """Return whether a majority has agreed since the alarm was raised, and no member differed."""
     view = model.comparison
-    recent = view.last_asked_at >= view.changed_at
-    differs = any(model.record.member(name) for name in view.last.differing)
-    return recent and view.last.agreed is not None and not differs
+    recent = view.last_result_started_at >= view.repair_state_changed_at
+    differs = any(model.record.member(name) for name in view.last_result.differing)
+    return recent and view.last_result.agreed is not None and not differs

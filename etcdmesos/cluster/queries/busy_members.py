@@ -8,8 +8,8 @@ from etcdmesos.cluster.state.commands import Defragment
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
-from etcdmesos.protocol.member_spec import LOADING, said_with
-from etcdmesos.protocol.orders import COPIED
+from etcdmesos.protocol.member_spec import LOADING, parse_update_data
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
 def busy_with_data(model: Model, member: Member) -> bool:
@@ -17,7 +17,7 @@ def busy_with_data(model: Model, member: Member) -> bool:
 
     A member that reports its own defragmentation is not silent, so it does not count.
     """
-    reachable = not any(task.id in model.out_of_reach for task in member.tasks)
+    reachable = not any(task.id in model.unreachable_since for task in member.tasks)
     rewrites = reachable and _defragmented_by_us(model, member)
     loads = any(map(may_load_data, statuses(model, member))) and down_reason(model, member) is None
     return rewrites or loads
@@ -25,7 +25,7 @@ def busy_with_data(model: Model, member: Member) -> bool:
 
 def defragmenting(model: Model, member: Member) -> bool:
     """Return whether `member` is being defragmented, by this scheduler or by an operator."""
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     return _defragmented_by_us(model, member) or (latest is not None and latest.defragmenting)
 
 
@@ -44,7 +44,7 @@ def is_loading(model: Model, member: Member) -> bool:
 def loads_data(status: TaskStatus) -> bool:
     """Return whether `status` says that etcd has started and has not answered yet."""
     if status.state is TaskState.RUNNING:
-        return LOADING in said_with(status.data)
+        return LOADING in parse_update_data(status.data)
     return status.state is TaskState.STARTING
 
 
@@ -59,5 +59,7 @@ def may_load_data(status: TaskStatus) -> bool:
 
 def copy_seconds(model: Model) -> float:
     """Return the extra seconds to allow for copying the largest known database."""
-    sizes = [latest.db_size for m in model.record.members if (latest := model.view(m.name).latest)]
-    return float(max(sizes, default=0) // COPIED)
+    sizes = [
+        latest.db_size for m in model.record.members if (latest := model.member_view(m.name).latest)
+    ]
+    return float(max(sizes, default=0) // COPY_BYTES_PER_SECOND)

@@ -12,7 +12,7 @@ from attrs import frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.history import Coverage, coverage, reach
+from etcdmesos.backups.history import Coverage, coverage, last_reachable_revision
 from etcdmesos.backups.installation import Installation
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.queries.members import last_report
@@ -41,14 +41,14 @@ def copy_report(model: Model, member: Member) -> CopyReport | None:
 
 def revision_in(model: Model, member: Member, cluster_id: str) -> int:
     """Return the newest revision of the cluster `cluster_id` that `member` has reported, or 0."""
-    reports = (model.view(member.name).latest, copy_report(model, member))
+    reports = (model.member_view(member.name).latest, copy_report(model, member))
     return max(
         (report.revision for report in reports if report and report.cluster_id == cluster_id),
         default=0,
     )
 
 
-def of_member(model: Model, member: Member) -> Copy:
+def copy_of_member(model: Model, member: Member) -> Copy:
     """Return the copy that `member` holds."""
     record, report = model.record, last_report(model, member)
     revision = revision_in(model, member, record.cluster_id)
@@ -58,9 +58,9 @@ def of_member(model: Model, member: Member) -> Copy:
     return Copy(holder=member.name, revision=revision, path=member.sandbox)
 
 
-def of_strays(model: Model) -> Iterator[Copy]:
+def copies_of_strays(model: Model) -> Iterator[Copy]:
     """Yield the copies of running tasks that are no longer members."""
-    for task_id in model.strays():
+    for task_id in model.stray_tasks():
         report = model.copies.get(task_id)
         if (
             report is not None
@@ -90,7 +90,7 @@ def backups(model: Model) -> tuple[Manifest, ...]:
 
 def current_backups(model: Model) -> tuple[Manifest, ...]:
     """Return the backups of the current cluster, newest first."""
-    return installation(model).of_cluster(model.record.cluster_id)
+    return installation(model).backups_of_cluster(model.record.cluster_id)
 
 
 def base_backups(model: Model) -> Iterator[Manifest]:
@@ -175,5 +175,7 @@ def newest_kept_revision(model: Model) -> int:
     """
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
-    kept = [of_member(model, member).revision for member in members if not member.data_gone]
-    return max([*kept, reach(stored_log(model), backup.revision) if backup else 0])
+    kept = [copy_of_member(model, member).revision for member in members if not member.data_gone]
+    return max(
+        [*kept, last_reachable_revision(stored_log(model), backup.revision) if backup else 0]
+    )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.certificates import CertificateView
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import CertificateReport
@@ -41,8 +41,8 @@ def loaded_other_ca(model: Model, member: Member) -> bool:
 
 def answers(model: Model, member: Member) -> bool:
     """Return whether `member` answered its last probe, which used a new connection."""
-    view = model.view(member.name)
-    failed = view.refusal or view.failing_since is not None or model.ended(member)
+    view = model.member_view(member.name)
+    failed = view.refusal or view.failing_since is not None or model.has_exited(member)
     return view.latest is not None and not failed
 
 
@@ -51,7 +51,7 @@ def expired_at(model: Model, member: Member, now: float) -> float | None:
 
     The agent's clock, this scheduler's clock and a failed probe must all agree.
     """
-    report, view = certificate_report(model, member), model.view(member.name)
+    report, view = certificate_report(model, member), model.member_view(member.name)
     if report is None or not (view.refusal or view.failing_since is not None):
         return None
     until = report.expiry.usable_until
@@ -63,15 +63,19 @@ def expired_voters(model: Model, now: float) -> tuple[Member, ...]:
     if not model.certificates:
         return ()
     expired = (m for m in voters(model.record) if expired_at(model, m, now) is not None)
-    return tuple(m for m in expired if model.tasks[m.tasks[-1].id].state in TAKES_ORDERS)
+    return tuple(m for m in expired if model.tasks[m.tasks[-1].id].state in EXECUTOR_RUNNING_STATES)
 
 
 def may_serve_unseen(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` may accept clients although it does not answer this scheduler."""
-    if answers(model, member) or model.ended(member) or expired_at(model, member, now) is not None:
+    if (
+        answers(model, member)
+        or model.has_exited(member)
+        or expired_at(model, member, now) is not None
+    ):
         return False
     healthy = any(s.state is TaskState.RUNNING and s.healthy for s in statuses(model, member))
-    silent = model.view(member.name).failing_since is not None
+    silent = model.member_view(member.name).failing_since is not None
     return healthy or not (silent or is_starting(model, member))
 
 

@@ -11,7 +11,7 @@ from etcdmesos.cluster.queries.health import FRESH_INTERVALS
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import silent_for, statuses
 from etcdmesos.cluster.queries.own_data import restarts_in_place
-from etcdmesos.cluster.reason import Code, Reason, of_an_end
+from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.tasks import TaskState
@@ -20,23 +20,23 @@ from etcdmesos.mesos.tasks import TaskState
 def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None:
     """Return why `member` must be replaced, or None if it can stay."""
     name, settings = member.name, model.settings
-    if model.ended(member):
+    if model.has_exited(member):
         if restarts_in_place(model, member, now):
             return None
-        return of_an_end(name, model.tasks[member.tasks[-1].id])
+        return member_death_reason(name, model.tasks[member.tasks[-1].id])
     if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
     if is_readdressed(model, member):
         return address_changed(member)
     if member.step in (Step.VOTER, Step.REMOVING):
         timeout = _absence_timeout(model, member)
-        absent_for = now - model.apart_since.get(name, now)
+        absent_for = now - model.disconnected_since.get(name, now)
         # The member may return, so it stays as long as no replacement could be launched.
         if absent_for >= timeout and launch_blocker(model) is None:
             return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=timeout)
         return None
     unreachable_for = [
-        now - at for t in member.tasks if (at := model.out_of_reach.get(t.id)) is not None
+        now - at for t in member.tasks if (at := model.unreachable_since.get(t.id)) is not None
     ]
     if (
         unreachable_for
@@ -53,10 +53,10 @@ def replaced_at(model: Model, member: Member, now: float) -> float | None:
 
     The result is None if the replacement is already due, or depends on more than time.
     """
-    since = model.apart_since.get(member.name)
+    since = model.disconnected_since.get(member.name)
     if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
         return None
-    dead = model.ended(member)
+    dead = model.has_exited(member)
     at = since + (model.settings.member_timeout if dead else _absence_timeout(model, member))
     return at if reason_to_replace(model, member, at + 1) else None
 
@@ -70,9 +70,9 @@ def _late_to_start(model: Model, member: Member, now: float) -> bool:
     ):
         return False  # its executor sees it serve before we do
     restart = model.restarts.get(member.name)
-    since = max(model.attempt_since, restart.at if restart is not None else 0.0)
+    since = max(model.start_attempt_since, restart.restarted_at if restart is not None else 0.0)
     # A member cannot join without a quorum, so it gets extra time after quorum returns.
-    could_join = now - model.apart_since.get(member.name, now) >= model.settings.watch_gap
+    could_join = now - model.disconnected_since.get(member.name, now) >= model.settings.watch_gap
     return could_join and now >= since + model.settings.bootstrap_limit
 
 
@@ -84,7 +84,7 @@ def _absence_timeout(model: Model, member: Member) -> float:
     because a replacement would first have to copy that data.
     """
     settings, timeout = model.settings, model.settings.member_timeout
-    if any(task.id in model.abandoned for task in member.tasks):
+    if any(task.id in model.tasks_of_unregistered_agents for task in member.tasks):
         timeout = min(2 * settings.probe_patience, timeout)
     elif busy_with_data(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))

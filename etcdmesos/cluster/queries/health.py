@@ -110,11 +110,11 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
         return False
     if _answers_lag(model, now):
         return True
-    alive = [m for m in voters(model.record) if not model.ended(m)]
+    alive = [m for m in voters(model.record) if not model.has_exited(m)]
     unprobed = sum(not probed_recently(model, member, now) for member in alive)
     if not has_quorum(len(health.agreeing) + unprobed, health.voters):
         return False
-    return unprobed > 0 or (model.progress.failing_since is None and not progressing(model, now))
+    return unprobed > 0 or (model.write_probe.failing_since is None and not progressing(model, now))
 
 
 def _answers_lag(model: Model, now: float) -> bool:
@@ -122,7 +122,7 @@ def _answers_lag(model: Model, now: float) -> bool:
 
     Some answers are then older than a leader handover or a learner's promotion.
     """
-    if model.record.reseed is not None or model.progress.failing_since is not None:
+    if model.record.reseed is not None or model.write_probe.failing_since is not None:
         return False
     config = voters(model.record)
     views = (fresh_view(model, member, now) for member in config)
@@ -139,7 +139,7 @@ def electing(model: Model, now: float) -> bool:
 
 def probed_recently(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` has a current probe result: an answer, a refusal or a failure."""
-    view = model.view(member.name)
+    view = model.member_view(member.name)
     if view.failing_since is not None or view.refusal:
         return True
     return view.latest is not None and not _outdated(model, view, now)
@@ -151,12 +151,12 @@ def _outdated(model: Model, view: MemberView, now: float) -> bool:
 
 def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
     """Return the probe results of `member`, or None if they are no longer valid at `now`."""
-    view = model.view(member.name)
+    view = model.member_view(member.name)
     if view.latest is None or _outdated(model, view, now):
         return None
     since = view.failing_since
     failing = since is not None and now - since > model.settings.probe_patience
-    return None if failing or model.ended(member) else view
+    return None if failing or model.has_exited(member) else view
 
 
 def serves_others(member: Member, health: Assessment) -> bool:
@@ -180,10 +180,10 @@ def _stable(view: MemberView) -> bool:
 
 def progressing(model: Model, now: float) -> bool:
     """Return whether a quorum recently committed a write, and any failures since are brief."""
-    progress, settings = model.progress, model.settings
-    if progress.made_at is None or progress.made_at <= progress.lost_at:
+    progress, settings = model.write_probe, model.settings
+    if progress.committed_at is None or progress.committed_at <= progress.quorum_lost_at:
         return False
-    if now - progress.made_at > FRESH_INTERVALS * settings.probe_interval:
+    if now - progress.committed_at > FRESH_INTERVALS * settings.probe_interval:
         return False
     failing = progress.failing_since
     return failing is None or now - failing <= settings.probe_patience
@@ -199,7 +199,7 @@ def writes_stopped_at(model: Model, now: float) -> float:
 
     If a scheduler was probing then, this is the time of the last successful probe.
     """
-    made_at, last = model.progress.made_at, model.availability
+    made_at, last = model.write_probe.committed_at, model.availability
     if model.record.quorum_lost_at:
         return min(now, model.record.quorum_lost_at - model.settings.wall_clock)
     if last.state is State.DOWN:

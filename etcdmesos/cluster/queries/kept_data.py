@@ -23,7 +23,9 @@ def kept_data_hosts(model: Model) -> dict[str, str]:
 def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     """Return the former members whose data keeps a new member off a suitable agent."""
     crowded = [
-        (name, agent) for agent, names in model.offer_search.crowded.items() for name in names
+        (name, agent)
+        for agent, names in model.offer_search.blocked_by_former_members.items()
+        for name in names
     ]
     if out_of_capacity(model, now):
         # An agent that has nothing left makes no offers.
@@ -59,7 +61,7 @@ def _agents_of_members(model: Model) -> set[str]:
 
 def returned_data(model: Model, now: float) -> tuple[str, ...]:
     """Return the lost members whose volumes are offered again, and leave a restore no room."""
-    if model.restoring.earlier_members and not model.record.members:
-        return tuple(sorted(model.restoring.earlier_members))
+    if model.restore_view.earlier_members and not model.record.members:
+        return tuple(sorted(model.restore_view.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}
     return tuple(name for name in blocking_placement(model, now) if name in intact)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from etcdmesos.backups.manifest import (
     MISSING,
-    SNAPSHOT,
+    SNAPSHOT_SUFFIX,
     Catalogue,
     Manifest,
-    is_name,
+    is_backup_name,
     origin_in,
     origin_of,
 )
@@ -15,8 +15,8 @@ from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.reseed import CompletedReseed
+from etcdmesos.cluster.state.restore import CompletedRestore
 from etcdmesos.cluster.state.target_notes import notes_of
 
 
@@ -62,8 +62,8 @@ def ancestor(record: Record) -> str:
     return next((name for name in names if name and origin_in(name) != own), "")
 
 
-def restored_backup(recovery: Reseeded | Restored) -> str:
+def restored_backup(recovery: CompletedReseed | CompletedRestore) -> str:
     """Return the name of the backup that `recovery` used, without folder and suffix, or ""."""
-    source = recovery.source if isinstance(recovery, Restored) else recovery.backup
-    name = source.rpartition("/")[2].removesuffix(SNAPSHOT)
-    return name if is_name(name) else ""
+    source = recovery.source if isinstance(recovery, CompletedRestore) else recovery.backup
+    name = source.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX)
+    return name if is_backup_name(name) else ""

@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
-from etcdmesos.mesos.resources import is_offered
+from etcdmesos.mesos.resources import role_can_use
 
 AMOUNTS = ("cpus", "mem", "disk")
 HASH_DIGITS = 8
@@ -75,7 +75,7 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     A rebuilt record lacks the config, and so does a record of release 4a3379c.  The user and the
     resources then come from the master's state.
     """
-    task, master_state, settings = member.tasks[-1], model.mesos.state, model.settings
+    task, master_state, settings = member.tasks[-1], model.mesos.master_state, model.settings
     if task.given or master_state is None:
         return task.given
     for framework in master_state.frameworks:
@@ -94,10 +94,10 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
 
 def awaiting_launch_config(model: Model) -> list[Member]:
     """Return the members whose launch config is unknown until the master's state is read."""
-    if model.mesos.state is not None:
+    if model.mesos.master_state is not None:
         return []
     members = (m for m in model.record.members if m.outside is None and m.tasks)
-    return [m for m in members if not m.given]
+    return [m for m in members if not m.launch_config]
 
 
 def program_versions(artifacts: Artifacts) -> dict[str, str]:
@@ -121,15 +121,15 @@ def foreign_volume_role(member: Member, settings: Settings) -> str:
 
     The result is "" if the volume is offered, or if its role is unknown.
     """
-    role = member.given.get(ROLE, "") if member.volume else ""
-    return "" if is_offered(settings.role, role) else role
+    role = member.launch_config.get(ROLE, "") if member.volume else ""
+    return "" if role_can_use(settings.role, role) else role
 
 
 def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tuple[str, ...]:
     """Describe how `member` differs from the config `wanted`, and any constraint it violates."""
     if not member.tasks:
         return ()
-    actual = member.given
+    actual = member.launch_config
     if not actual:
         return ("its launch settings are unknown",)
     changed = [

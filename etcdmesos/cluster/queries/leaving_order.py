@@ -21,7 +21,7 @@ def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Membe
         zone_size = zone_sizes[member.region, member.zone]
         # Leaving because the whole cluster moves is less urgent.  A move can wait, and a move-out
         # also marks the members that have just joined.
-        urgency = 0 if member.leaves_alone else 1 if member.leaving else 2
+        urgency = 0 if member.leaves_individually else 1 if member.leaving else 2
         return urgency, member.id == state.leader, -zone_size, -member.number
 
     return sorted(members, key=sort_key)

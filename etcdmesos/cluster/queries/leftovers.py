@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.members import STOPPED
 from etcdmesos.cluster.state.leftovers import LeftoverView
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
@@ -24,8 +24,8 @@ def is_running(model: Model, leftover: Leftover) -> bool:
 def accepts_commands(model: Model, leftover: Leftover) -> bool:
     """Return whether the executor of `leftover` is reachable and is not being killed."""
     status = model.tasks.get(leftover.task.id)
-    reachable = status is not None and status.state in TAKES_ORDERS
-    return reachable and leftover.task.id not in model.kills
+    reachable = status is not None and status.state in EXECUTOR_RUNNING_STATES
+    return reachable and leftover.task.id not in model.pending_kills
 
 
 def hold_report(model: Model, leftover: Leftover) -> Report | None:
@@ -48,7 +48,7 @@ def ignores_hold(model: Model, leftover: Leftover) -> bool:
     The wait is counted in commands instead of seconds, because a suspended scheduler sends none.
     """
     settings = model.settings
-    waited = (view_of(model, leftover).holds - 1) * settings.order_again
+    waited = (view_of(model, leftover).unconfirmed_holds - 1) * settings.order_again
     return (
         hold_report(model, leftover) is None and waited >= settings.grace + settings.hold_patience
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import Down
@@ -27,18 +27,20 @@ def last_report(model: Model, member: Member) -> Report | None:
 
 def down_reason(model: Model, member: Member) -> Down | None:
     """Return why the executor of `member` runs without etcd, or None if it reported no failure."""
-    reported = model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
+    reported = (
+        model.etcd_down.get(member.tasks[-1].id) if model.etcd_down and member.tasks else None
+    )
     return None if reported is None else reported[0]
 
 
 def refuses_status(model: Model, member: Member) -> bool:
     """Return whether `member` is alive and refuses to report its status.  It may still serve."""
-    return bool(model.view(member.name).refusal) and not model.ended(member)
+    return bool(model.member_view(member.name).refusal) and not model.has_exited(member)
 
 
 def silent_for(model: Model, member: Member, now: float) -> float:
     """Return for how many seconds all probes of `member` have failed, or 0 if it answers."""
-    since = model.view(member.name).failing_since
+    since = model.member_view(member.name).failing_since
     return 0.0 if since is None else now - since
 
 
@@ -51,7 +53,9 @@ def leader_ended(model: Model, leader: str) -> bool:
     for member in model.record.members:
         if member.id == leader:
             task_statuses = statuses(model, member)
-            return model.ended(member) and not any(status.hearsay for status in task_statuses)
+            return model.has_exited(member) and not any(
+                status.presumed_gone for status in task_statuses
+            )
     return False
 
 
@@ -60,12 +64,12 @@ def is_silent(model: Model, member: Member) -> bool:
 
     After a takeover, a member that has not been probed yet is not silent.
     """
-    return model.ended(member) or model.view(member.name).failing_since is not None
+    return model.has_exited(member) or model.member_view(member.name).failing_since is not None
 
 
 def dead_names(model: Model) -> frozenset[str]:
     """Return the names of the members whose tasks are all proven to have exited."""
-    return frozenset(m.name for m in model.record.members if model.ended(m))
+    return frozenset(m.name for m in model.record.members if model.has_exited(m))
 
 
 def all_ended(model: Model, ignored: Collection[str] = ()) -> bool:
@@ -76,7 +80,7 @@ def all_ended(model: Model, ignored: Collection[str] = ()) -> bool:
         for m in model.record.members
         if m.step is not Step.ADDING and (m.outside is None or m.client_url or m.tasks)
     ]
-    return all(model.ended(member) or member.name in ignored for member in members)
+    return all(model.has_exited(member) or member.name in ignored for member in members)
 
 
 def reachable_members(model: Model) -> tuple[Member, ...]:
@@ -84,7 +88,7 @@ def reachable_members(model: Model) -> tuple[Member, ...]:
     return tuple(
         member
         for member in model.record.members
-        if any(status.state in TAKES_ORDERS for status in statuses(model, member))
+        if any(status.state in EXECUTOR_RUNNING_STATES for status in statuses(model, member))
     )
 
 
@@ -93,12 +97,12 @@ def is_unreachable(model: Model, member: Member) -> bool:
 
     TASK_UNKNOWN and TASK_LOST count only if the agent is not registered.
     """
-    master_state = model.mesos.state
+    master_state = model.mesos.master_state
     not_dead = [status for status in statuses(model, member) if not status.dead]
     return bool(not_dead) and all(
         status.state is TaskState.UNREACHABLE
         or (
-            status.out_of_reach
+            status.unreachable
             and master_state is not None
             and status.agent_id not in master_state.registered_agents
         )
@@ -113,7 +117,7 @@ def is_learner(model: Model, member: Member) -> bool:
     """
     if member.role is not Role.LEARNER:
         return False
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     return latest is None or latest.learner or latest.cluster_id != model.record.cluster_id
 
 

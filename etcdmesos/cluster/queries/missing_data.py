@@ -6,10 +6,10 @@ scheduler launches a task on the data.  That task exits at once if the data is s
 
 from __future__ import annotations
 
-from etcdmesos.cluster.state.model import Look, Model
+from etcdmesos.cluster.state.model import DataSearch, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
-from etcdmesos.protocol.member_spec import said_with
+from etcdmesos.protocol.member_spec import parse_update_data
 
 VALID_SECONDS = 10.0
 """An irreversible step may rely on a look for this long."""
@@ -19,13 +19,15 @@ FIRST_PAUSE_SECONDS = 30.0
 
 def found_no_data(status: TaskStatus) -> bool:
     """Return whether the task exited because its executor had no data that etcd can use."""
-    return said_with(status.data).get("ended") == "for good"
+    return parse_update_data(status.data).get("ended") == "for good"
 
 
-def look_of(model: Model, member: Member) -> Look:
+def look_of(model: Model, member: Member) -> DataSearch:
     """Return this scheduler's last look for the data of `member`, and when the next is due."""
-    since = model.mesos.since
-    return model.looks.get(member.name) or Look(since=since, due_at=since + FIRST_PAUSE_SECONDS)
+    since = model.mesos.subscribed_at
+    return model.data_searches.get(member.name) or DataSearch(
+        since=since, due_at=since + FIRST_PAUSE_SECONDS
+    )
 
 
 def is_looking(model: Model, member: Member) -> bool:

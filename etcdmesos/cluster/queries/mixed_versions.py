@@ -20,8 +20,8 @@ Versions = Mapping[str, Version]
 
 def auth_enabled(model: Model) -> bool:
     """Return whether etcd gave this scheduler a token, or rejected a request without one."""
-    listing = model.membership.listing
-    return bool(model.progress.user_token or (listing is not None and listing.refusal))
+    listing = model.membership.member_list
+    return bool(model.write_probe.user_token or (listing is not None and listing.refusal))
 
 
 def mixing_blocker(model: Model, versions: Versions, *, auth: bool) -> Reason | None:

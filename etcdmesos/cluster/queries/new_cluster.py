@@ -28,7 +28,7 @@ def reads_copies(record: Record) -> bool:
 
 def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
     """Return the other frameworks that have volumes of this cluster, unless they were given up."""
-    state = model.mesos.state
+    state = model.mesos.master_state
     if state is None or not state.idle_volumes:
         return ()
     volumes = (volume for agent in state.idle_volumes for volume in agent.resources)
@@ -37,9 +37,9 @@ def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
 
 def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
     """Return the claims on `volumes` by this cluster's other frameworks that were not given up."""
-    state, settings = model.mesos.state, model.settings
+    state, settings = model.mesos.master_state, model.settings
     ignored = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
-    ended = {*model.endings.noted, *map(origin_in, settings.start_empty)}
+    ended = {*model.endings.ended_origins, *map(origin_in, settings.start_empty)}
     return [
         claim
         for claim in filter(None, map(claim_of, volumes))
@@ -51,7 +51,7 @@ def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
 
 def new_cluster_blocker(model: Model) -> Reason | None:
     """Return why a new record must not get a cluster from any origin now, or None."""
-    master_state, record = model.mesos.state, model.record
+    master_state, record = model.mesos.master_state, model.record
     if not is_new(record):
         return None
     if master_state is None:
@@ -70,7 +70,9 @@ def new_cluster_blocker(model: Model) -> Reason | None:
 
 def namesake_blocker(model: Model) -> Reason | None:
     """Return a blocker if another framework with this name has tasks, or None."""
-    for framework in model.mesos.state.frameworks if model.mesos.state is not None else ():
+    for framework in (
+        model.mesos.master_state.frameworks if model.mesos.master_state is not None else ()
+    ):
         tasks = tuple(sorted(task.id for task in framework.tasks))
         if (tasks or framework.uses_agents) and framework.id != model.record.framework_id:
             return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)

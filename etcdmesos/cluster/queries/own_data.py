@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import Lack
+from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.tasks import TaskState
 
@@ -39,7 +39,7 @@ The first failure may have a cause other than the data.
 
 def has_data(model: Model, member: Member) -> bool:
     """Return whether `member` has exited, and its data is believed to be still on its agent."""
-    return model.ended(member) and has_usable_data(model, member)
+    return model.has_exited(member) and has_usable_data(model, member)
 
 
 def has_usable_data(model: Model, member: Member) -> bool:
@@ -78,7 +78,7 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     The voter gets the same timeout as a silent voter.  It is replaced earlier if two restarts have
     failed, its data is corrupt or not offered, or its machine is being drained.
     """
-    if member.role is not Role.VOTER or member.step is Step.REMOVING or member.leaves_alone:
+    if member.role is not Role.VOTER or member.step is Step.REMOVING or member.leaves_individually:
         return False
     if not has_data(model, member) or foreign_volume_role(member, model.settings):
         return False
@@ -89,7 +89,7 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
         return False
     task_statuses = statuses(model, member)
     draining = any(status.reason == DRAINED or DOWN in status.message for status in task_statuses)
-    absent_for = now - model.apart_since.get(member.name, now)
+    absent_for = now - model.disconnected_since.get(member.name, now)
     return not draining and absent_for < model.settings.member_timeout
 
 
@@ -102,14 +102,14 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
         return 0.0  # otherwise each look for the data would extend the wait
     settings, restart = model.settings, model.restarts.get(member.name)
     if model.quorum_watch is None and assess(model, now).serving:
-        since = model.apart_since.get(member.name, now)
+        since = model.disconnected_since.get(member.name, now)
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
     if has_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
         return since + reseed_timeout(model)
-    if restart is None or model.ended(member) or _restart_is_over(model, member):
+    if restart is None or model.has_exited(member) or _restart_is_over(model, member):
         return 0.0
-    return restart.at + reseed_timeout(model)
+    return restart.restarted_at + reseed_timeout(model)
 
 
 def _restart_is_over(model: Model, member: Member) -> bool:
@@ -138,7 +138,7 @@ def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reaso
     until = min(awaited_until(model, member, now) for member in members)
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker, until
-    exited = [member for member in members if model.ended(member)]
+    exited = [member for member in members if model.has_exited(member)]
     names = tuple(member.name for member in exited or members)
     if not exited:
         return Reason(Code.WAITING_FOR_RESTARTED, members=names, left=until - now), until
@@ -194,9 +194,9 @@ def quorum_missing(model: Model, now: float) -> bool:
     return quorum_gone(model, now) or (bool(model.restarts) and not assess(model, now).serving)
 
 
-def lack_of(model: Model, member: Member) -> Lack | None:
+def lack_of(model: Model, member: Member) -> ShortageKind | None:
     """Return what the reachable agent of an exited member lacks for a restart, or None."""
-    shortage = model.short_of.get(member.name)
+    shortage = model.restart_shortages.get(member.name)
     return shortage.lack if shortage is not None and has_data(model, member) else None
 
 
@@ -211,4 +211,4 @@ def start_blocked_until(model: Model, member: Member) -> float:
         return 0.0
     last = model.tasks[member.tasks[-1].id]
     blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    return restart.again_at + reseed_timeout(model) if blocked and not found_no_data(last) else 0.0
+    return restart.retry_at + reseed_timeout(model) if blocked and not found_no_data(last) else 0.0

@@ -14,7 +14,12 @@ from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, from_manifest, portable
+from etcdmesos.cluster.state.protections import (
+    UNPROTECTED,
+    Protections,
+    from_manifest,
+    manifest_protections,
+)
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.target_notes import notes_of, with_notes
@@ -77,7 +82,7 @@ def target_has_protections(model: Model) -> bool:
     """Return whether a rebuilt record would get the protections that are in force."""
     stored, acknowledged_at = _at_target(lineage_backups(model))
     current = acknowledged_at >= notes_of(model.record).protections_acknowledged_at
-    return current and stored.merged(portable(in_force(model))) == stored
+    return current and stored.merged(manifest_protections(in_force(model))) == stored
 
 
 def missing_flags(model: Model) -> tuple[str, ...]:

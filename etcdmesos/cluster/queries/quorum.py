@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step
+from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Role, Step
 
 
 def quorum(voters: int) -> int:
@@ -69,7 +69,9 @@ def _foreign_name(member_id: str) -> str:
     return f"member {member_id}"
 
 
-def _before_and_after(voting: Configuration, change: Change | None) -> Iterable[Configuration]:
+def _before_and_after(
+    voting: Configuration, change: MembershipChange | None
+) -> Iterable[Configuration]:
     """Return the voters before and after `change`.  `voting` is either of these two sets."""
     if change is None or change.kind is ChangeKind.ADD:
         return (voting,)

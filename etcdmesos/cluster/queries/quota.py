@@ -23,8 +23,8 @@ def quota_blocker(model: Model) -> Reason | None:
     """
     quota = model.settings.quota_bytes
     for member in model.record.members:
-        latest = model.view(member.name).latest
-        if latest is None or latest.db_size <= quota or model.ended(member):
+        latest = model.member_view(member.name).latest
+        if latest is None or latest.db_size <= quota or model.has_exited(member):
             continue
         if not any(alarm.kind == NOSPACE for alarm in latest.alarms):
             sizes = {"quota": mebibytes(quota), "size": mebibytes(latest.db_size)}
@@ -51,4 +51,4 @@ def quota_limit_flag(settings: Settings) -> str:
 
 def quota_of(member: Member, settings: Settings) -> int:
     """Return the member's quota in bytes.  A member keeps the quota that it was launched with."""
-    return int(member.given.get("quota-backend-bytes", settings.quota_bytes))
+    return int(member.launch_config.get("quota-backend-bytes", settings.quota_bytes))

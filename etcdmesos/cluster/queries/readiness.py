@@ -22,14 +22,16 @@ def readiness_blocker(model: Model) -> Reason | None:
         return Reason(Code.WAITING_FOR_RECORD, said=store.reason)
     if tasks := newer_than_record(model):
         return Reason(Code.RECORD_OUTDATED, tasks=tasks)
-    if mesos.subscribed or model.framework_is_over:
+    if mesos.subscribed or model.framework_uninstalled:
         return None
-    if mesos.removed:
+    if mesos.framework_removed:
         name, framework = model.settings.cluster_name, record.framework_id
         return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=framework)
     # A new framework is not registered before it may bootstrap a cluster.
     blocker = (
-        new_cluster_blocker(model) if mesos.state is not None and not record.framework_id else None
+        new_cluster_blocker(model)
+        if mesos.master_state is not None and not record.framework_id
+        else None
     )
     return blocker or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
 
@@ -48,8 +50,8 @@ def reconciliation_blocker(model: Model) -> Reason | None:
     Only a new cluster needs the master's state, because a cluster with its name may already exist.
     """
     mesos = model.mesos
-    if mesos.unaccounted:
-        return Reason(Code.WAITING_FOR_TASK_STATES, tasks=tuple(sorted(mesos.unaccounted)))
-    if mesos.state is None and is_new(model.record):
+    if mesos.unreconciled_tasks:
+        return Reason(Code.WAITING_FOR_TASK_STATES, tasks=tuple(sorted(mesos.unreconciled_tasks)))
+    if mesos.master_state is None and is_new(model.record):
         return Reason(Code.WAITING_FOR_MASTER_STATE)
     return None

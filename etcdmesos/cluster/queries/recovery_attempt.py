@@ -11,7 +11,7 @@ from typing import Any
 from etcdmesos.cluster.queries.addresses import is_readdressed
 from etcdmesos.cluster.queries.members import STOPPED, is_silent, last_report, reachable_members
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record, number_of
+from etcdmesos.cluster.state.record import Member, Record, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
@@ -25,7 +25,7 @@ def report_of(model: Model, member: Member) -> Report | None:
     """Return the executor's last report to this scheduler about the current attempt, or None."""
     attempt = model.record.reseed or model.record.restore
     report = last_report(model, member)
-    if report is None or attempt is None or model.ended(member):
+    if report is None or attempt is None or model.has_exited(member):
         return None
     current = (report.epoch, report.generation) == (model.record.epoch, attempt.generation)
     return report if current else None
@@ -56,7 +56,7 @@ def not_released(model: Model) -> tuple[Member, ...]:
         for member in model.record.members
         if member.name not in unresponsive
         and member.tasks
-        and not model.ended(member)
+        and not model.has_exited(member)
         and not is_released(model, member)
     )
 
@@ -93,7 +93,7 @@ def seed_restarted(record: Record) -> bool:
     if record.reseed is not None:
         return record.reseed.restarted
     seed = seed_of(record)
-    return seed is not None and number_of(seed.tasks[-1].id) > 1
+    return seed is not None and task_number(seed.tasks[-1].id) > 1
 
 
 def seed_started(model: Model, seed: Member) -> bool:
@@ -126,7 +126,7 @@ def awaiting_snapshot(model: Model) -> tuple[Member, ...]:
 
 def command_failure(report: Report | None, kind: type[Order]) -> str:
     """Return why the executor's last command of type `kind` failed, or "" if it did not fail."""
-    if report is None or report.failed != orders.name_of(kind):
+    if report is None or report.failed != orders.command_type_name(kind):
         return ""
     return report.reason or "no reason given"
 

@@ -20,7 +20,7 @@ from etcdmesos.cluster.queries.versions import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_EXPIRY, BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
-from etcdmesos.etcd.versions import numbers
+from etcdmesos.etcd.versions import parse_version
 
 OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 """Mesos reports this reason when it kills a task for exceeding its memory limit."""
@@ -40,7 +40,7 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
     proposed = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=artifacts))
     if quota_blocker(proposed) is not None:
         return None
-    version = numbers(version_of(member))
+    version = parse_version(version_of(member))
     blocker = version_blocker(proposed) or raft_log_blocker(proposed, member, version)
     return artifacts if blocker is None else None
 
@@ -51,17 +51,17 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     The result is None if every available etcd could change the data irreversibly.
     """
     current, rollout = model.settings.artifacts, model.record.rollout
-    configured = (model.flags or model.settings).artifacts
+    configured = (model.flag_settings or model.settings).artifacts
     fits = data_version_blocker(model) is None
     # The operator wants this member updated, or rolled back if `settings` are the former ones.
-    if fits and (restart_requested(member) or model.flags is not None):
+    if fits and (restart_requested(member) or model.flag_settings is not None):
         return current
     for artifacts in (current, configured, *configured.kept):
         if _ran_same_etcd(member, artifacts):
             return artifacts
     if fits and rollout is not None and not rollout.stopped:
         return current  # the rollout brings it to all members
-    old, new = numbers(version_of(member)), numbers(current.etcd_version)
+    old, new = parse_version(version_of(member)), parse_version(current.etcd_version)
     return current if old is None or new is None or old[:2] == new[:2] else None
 
 
@@ -71,21 +71,21 @@ def image_for(model: Model, member: Member, attempts: int) -> str:
     An unplanned restart first uses the member's last image, because the configured image may be
     untested.
     """
-    if restart_requested(member) or attempts or not member.given:
+    if restart_requested(member) or attempts or not member.launch_config:
         return model.settings.container_image
-    return member.given.get("image", "")
+    return member.launch_config.get("image", "")
 
 
 def version_of(member: Member) -> str:
     """Return the etcd version that last ran on the member's data, or "" if it is unknown."""
-    launched = member.given.get("etcd", "")
-    known = numbers(launched) is not None
+    launched = member.launch_config.get("etcd", "")
+    known = parse_version(launched) is not None
     return launched.partition(" ")[0] if known else member.etcd_version
 
 
 def _ran_same_etcd(member: Member, artifacts: Artifacts) -> bool:
     """Return whether `member` ran the etcd of `artifacts`."""
-    if launched := member.given.get("etcd"):
+    if launched := member.launch_config.get("etcd"):
         return launched == program_versions(artifacts)["etcd"]
     return artifacts.etcd_sha256 == member.artifact
 
@@ -100,7 +100,7 @@ def _keeping_capacity(model: Model, member: Member) -> Settings:
     if member.renewal == BY_ROLLOUT:
         return settings
     disk, quota = float(previous.get("disk", 0)), int(previous.get("quota-backend-bytes", 0))
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     if not quota and latest is not None and latest.db_size > settings.quota_bytes:
         # The quota was not saved.  It was at most a quarter of the disk.
         quota = int((disk + member.volume) * 1024 * 1024 / 4)

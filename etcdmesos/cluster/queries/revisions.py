@@ -13,7 +13,7 @@ from __future__ import annotations
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
-BUMP = 1_000_000_000
+REVISION_BUMP = 1_000_000_000
 """A restored cluster starts this many revisions above the highest known one.
 
 Clients may have seen newer revisions than this scheduler, so this covers more than a week of
@@ -23,12 +23,12 @@ writes.  See "Restoring with revision bump" in etcd's guide to disaster recovery
 
 def highest_revision(model: Model) -> int:
     """Return the highest revision ever seen, in this cluster or an earlier one."""
-    statuses = (view.latest for view in model.views.values())
+    statuses = (view.latest for view in model.member_views.values())
     revisions = (s.revision for s in statuses if s and s.cluster_id == model.record.cluster_id)
     return max([model.record.highest_revision, *revisions])
 
 
-def published(model: Model) -> int:
+def newest_visible_revision(model: Model) -> int:
     """Return the newest known revision that clients of the current cluster may have seen.
 
     If the cluster was recovered without a revision bump, the record has only its first revision.
@@ -45,11 +45,11 @@ def published(model: Model) -> int:
 
 def revision_of(model: Model, member: Member) -> int:
     """Return the revision that `member` reported last, or -1 if it has reported none."""
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     return -1 if latest is None else latest.revision
 
 
-def raises_revisions(model: Model) -> bool:
+def can_bump_revisions(model: Model) -> bool:
     """Return whether this scheduler's restore tool can bump a snapshot's revisions."""
     restorer = model.settings.artifacts.restorer
     return restorer is not None and restorer.bumps
@@ -62,10 +62,10 @@ def revision_bump(model: Model, revision: int, generation: int) -> int:
     revisions.  Each attempt gets a larger bump, because clients may have written to the seed of an
     earlier attempt.
     """
-    if not raises_revisions(model):
+    if not can_bump_revisions(model):
         return 0
     highest = max(highest_revision(model), _highest_before_record(model))
-    return max(0, highest - revision) + BUMP * (generation - model.record.generation)
+    return max(0, highest - revision) + REVISION_BUMP * (generation - model.record.generation)
 
 
 def _highest_before_record(model: Model) -> int:

@@ -75,7 +75,7 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
 
 def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) -> Candidate:
-    snapshot, point = report.snapshot, reseed.to_fetch
+    snapshot, point = report.snapshot, reseed.backup_to_fetch
     if point is not None:
         # The backup replaces the data, so prefer a member that has already fetched it.
         fetched = snapshot if snapshot is not None and snapshot.sha256 == point.sha256 else None
@@ -84,7 +84,7 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
     if reseed.member and command_failure(report, orders.MeasureCopy):
         # Only a copy has the log's tail.  The operator has accepted this member without it.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
-    complete = snapshot is not None and snapshot.reaches(position.last_index)
+    complete = snapshot is not None and snapshot.covers_index(position.last_index)
     if (
         reseed.undo_pending
         and snapshot is not None

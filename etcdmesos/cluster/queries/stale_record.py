@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from etcdmesos.cluster.queries.copies import installation
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import NOWHERE, Record, number_of
+from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, Record, task_number
 from etcdmesos.cluster.state.restore import RestoreStage
 
 _NAME = re.compile("(etcd-([0-9]{1,9}))(?:-([0-9]{1,9}))?")
@@ -24,7 +24,7 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
     record = model.record
     if record.uninstalling:
         return ()
-    names = [name for name in model.unexpected if is_newer(record, name)]
+    names = [name for name in model.newer_than_record if is_newer(record, name)]
     newest = record.next_generation - 1
     names += [name for name, generation in generations(model) if generation > newest]
     return tuple(sorted({*names, *_unrecorded_seeds(model)}))
@@ -57,9 +57,9 @@ def is_newer(record: Record, name: str) -> bool:
     member = record.member(match[1])
     if member is None:
         return int(match[2]) >= record.next_member
-    if member.outside is not None or member.agent_id.startswith(NOWHERE):
+    if member.outside is not None or member.agent_id.startswith(UNKNOWN_AGENT_PREFIX):
         return False
-    return int(match[3] or 0) > (number_of(member.tasks[-1].id) if member.tasks else 0)
+    return int(match[3] or 0) > (task_number(member.tasks[-1].id) if member.tasks else 0)
 
 
 def member_name(task_id: str) -> str:

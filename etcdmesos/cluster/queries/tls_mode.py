@@ -57,7 +57,7 @@ def with_usable_tls(record: Record, settings: Settings) -> Record:
     """
 
     def reached(member: Member) -> Member:
-        mode = member.given.get("tls")
+        mode = member.launch_config.get("tls")
         certified = member.certified or (member.scheme == "http" and mode == OPTIONAL)
         return evolve(member, certified=certified and settings.tls is not None)
 

@@ -12,7 +12,7 @@ from etcdmesos.cluster.queries.mixed_versions import auth_enabled, mixing_blocke
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.etcd.versions import Version, dotted, numbers
+from etcdmesos.etcd.versions import Version, format_version, parse_version
 
 MIN_UPGRADE_FROM: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 32), (3, 7): (3, 6, 11)}
 """All members need this version before the minor version in the key can join.
@@ -40,7 +40,7 @@ def version_blocker(model: Model) -> Reason | None:
 
 def data_version_blocker(model: Model) -> Reason | None:
     """Return why the configured etcd cannot run on the data of dead or live members, or None."""
-    versions = {member.name: numbers(member.etcd_version) for member in model.record.members}
+    versions = {member.name: parse_version(member.etcd_version) for member in model.record.members}
     return _upgrade_blocker(
         model, {name: version for name, version in versions.items() if version is not None}
     )
@@ -49,20 +49,20 @@ def data_version_blocker(model: Model) -> Reason | None:
 def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | None:
     """Return why members with `versions` cannot move to the configured etcd, or None."""
     text = model.settings.artifacts.etcd_version
-    configured = numbers(text)
+    configured = parse_version(text)
     if configured is None or not versions:
         return None
     oldest, name = min((version, name) for name, version in versions.items())
-    cluster = numbers(model.membership.cluster_version) or oldest
+    cluster = parse_version(model.membership.cluster_version) or oldest
     next_minor = (oldest[0], oldest[1] + 1)
     if configured[:2] < cluster[:2]:
-        return Reason(Code.ETCD_TOO_OLD, given=text, version=dotted(cluster[:2]))
-    details = {"given": text, "member": name, "runs": dotted(oldest)}
+        return Reason(Code.ETCD_TOO_OLD, given=text, version=format_version(cluster[:2]))
+    details = {"given": text, "member": name, "runs": format_version(oldest)}
     if configured[:2] > next_minor:
-        return Reason(Code.ETCD_TOO_NEW, **details, version=dotted(next_minor))
+        return Reason(Code.ETCD_TOO_NEW, **details, version=format_version(next_minor))
     minimum = MIN_UPGRADE_FROM.get(configured[:2], oldest)
     if oldest < minimum:
-        return Reason(Code.ETCD_UPGRADE_FIRST, **details, version=dotted(minimum))
+        return Reason(Code.ETCD_UPGRADE_FIRST, **details, version=format_version(minimum))
     log_blockers = (
         raft_log_blocker(model, m, versions[m.name])
         for m in model.record.members
@@ -77,15 +77,20 @@ def raft_log_blocker(model: Model, member: Member, version: Version | None) -> R
     `version` is the version of the etcd that wrote the log.
     """
     text = model.settings.artifacts.etcd_version
-    configured = numbers(text)
+    configured = parse_version(text)
     if configured is None or version is None:
         return None
     if not any(version[:2] < step <= configured[:2] for step in (NO_V2_STORE, NO_V2_REQUESTS)):
         return None
-    problem = model.logs.get(member.tasks[-1].id) if member.tasks else None
-    if problem == "" or not model.in_charge:
+    problem = model.raft_log_problems.get(member.tasks[-1].id) if member.tasks else None
+    if problem == "" or not model.may_change_record:
         return None  # the log is readable, or this is a standby, which checks no logs
-    details = {"given": text, "member": member.name, "runs": dotted(version), "said": problem or ""}
+    details = {
+        "given": text,
+        "member": member.name,
+        "runs": format_version(version),
+        "said": problem or "",
+    }
     code = Code.ETCD_V2_KEYS if version[:2] < NO_V2_STORE else Code.ETCD_LOG_OLD
     return Reason(code if problem else Code.ETCD_LOG_UNKNOWN, **details)
 
@@ -97,10 +102,10 @@ def backup_version_blocker(model: Model, backup: str, etcd_version: str) -> Reas
     cannot be undone.
     """
     text = model.settings.artifacts.etcd_version
-    configured, source = numbers(text), numbers(etcd_version)
+    configured, source = parse_version(text), parse_version(etcd_version)
     if configured is None or source is None or configured[:2] >= source[:2]:
         return None
-    versions = {"taken": etcd_version, "given": text, "version": dotted(source[:2])}
+    versions = {"taken": etcd_version, "given": text, "version": format_version(source[:2])}
     return Reason(Code.BACKUP_TOO_NEW, backup=backup, **versions)
 
 
@@ -108,8 +113,8 @@ def running_versions(model: Model) -> dict[str, Version]:
     """Return the etcd version of each member that is not known to be dead, by member name."""
     versions = {}
     for member in model.record.members:
-        latest = model.view(member.name).latest
-        version = numbers(latest.version if latest else member.etcd_version)
-        if version is not None and not model.ended(member):
+        latest = model.member_view(member.name).latest
+        version = parse_version(latest.version if latest else member.etcd_version)
+        if version is not None and not model.has_exited(member):
             versions[member.name] = version
     return versions

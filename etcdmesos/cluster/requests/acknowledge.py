@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.data_loss import unacknowledged
+from etcdmesos.cluster.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
 from etcdmesos.cluster.reason import refusal
@@ -34,7 +34,7 @@ def take_acknowledge(context: Context) -> Context:
 def _accept_data_loss(context: Context) -> Context:
     """Mark all past reseeds and restores as acknowledged."""
     record = context.model.record
-    if not (losses := unacknowledged(record)):
+    if not (losses := unacknowledged_losses(record)):
         hint = f", but {reason}" if (reason := weakened(context.model)) else ""
         return accepted(context, f"there is no data loss to acknowledge{hint}")
     context = context.update_record(

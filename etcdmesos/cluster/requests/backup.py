@@ -49,15 +49,15 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
     view = context.model.backups
     view = evolve(
         view,
-        asked=True,
+        requested=True,
         requests=view.requests | {event_of(context, e.OperatorAsked).number},
         reason=MANUAL,
         before_restore=before_restore,
-        look_at=min(view.look_at, context.now),
+        next_list_at=min(view.next_list_at, context.now),
     )
     if context.model.phase == "recovering":
         when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
-    elif view.run is not None and not view.run.of_leftover:
+    elif view.run is not None and not view.run.is_of_leftover:
         when = f"after the backup of {view.run.member} that is in progress"
     else:
         when = "as soon as a member is available"
@@ -72,7 +72,7 @@ def backup_result(order: Order, before: Model, after: Model, _now: float) -> Res
     if order.number in view.requests:
         return None
     backup = view.last
-    if backup is None or view.taken == before.backups.taken:
+    if backup is None or view.completed_count == before.backups.completed_count:
         return failed(f"the backup failed: {view.failure}")
     return succeeded(
         f"{backup.name} is complete: {backup.size} bytes at revision {backup.revision}"

@@ -24,7 +24,7 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
         return None
     if active_restore(model) is None:
         return refusal("no restore of a lost cluster is in progress")
-    if not (record.lost_members or model.restoring.earlier_members):
+    if not (record.lost_members or model.restore_view.earlier_members):
         return refusal("this restore creates a new cluster, so there are no members to go back to")
     if record.members:
         return refusal(

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.change_log.controller import expire_reads, why_backup
+from etcdmesos.change_log.controller import expire_reads, new_backup_reason
 from etcdmesos.cluster.backups.drills import last_drill
-from etcdmesos.cluster.closing.decisions import CLOSURE, CloseOrdered, ReopenForced, ReopenOrdered
-from etcdmesos.cluster.corruption.comparing import disagree, suspected
+from etcdmesos.cluster.closing.decisions import CLOSURE, CloseAccepted, ReopenAccepted, ReopenForced
+from etcdmesos.cluster.corruption.comparing import may_be_corrupt, members_disagree
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess
@@ -32,7 +32,11 @@ from etcdmesos.cluster.safety.operations import closed
 from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.status.closing import NO_LOG, TWO_CLUSTERS, closure_stats
+from etcdmesos.cluster.status.closing import (
+    NO_CHANGE_LOG_MESSAGE,
+    TWO_CLUSTERS_WARNING,
+    closure_stats,
+)
 from etcdmesos.statemachine.context import event_of
 
 MARK_STAYS = (
@@ -47,8 +51,8 @@ def close_blocker(model: Model, now: float) -> Reason | None:
     """Return why the cluster cannot be closed, or None if it can be or is already closed."""
     if closed(model):
         return None
-    if not model.settings.change_log:
-        return refusal(NO_LOG)
+    if not model.settings.change_log_interval:
+        return refusal(NO_CHANGE_LOG_MESSAGE)
     blocker = (
         gate.blocker(model, BeginClosing(), now)
         or _data_blocker(model, now)
@@ -63,10 +67,10 @@ def _data_blocker(model: Model, now: float) -> Reason | None:
     for alarm in assess(model, now).alarms:
         if not is_closing(alarm):
             return refusal(f"etcd has raised {alarm.kind}; resolve the alarm first")
-    if disagree(model) or any(suspected(model, member) for member in members):
+    if members_disagree(model) or any(may_be_corrupt(model, member) for member in members):
         return refusal("the members' data differs; wait until the corrupt member is replaced")
     for member in members:
-        latest = model.view(member.name).latest
+        latest = model.member_view(member.name).latest
         if latest and latest.db_size + MIN_FREE_QUOTA_BYTES > quota_of(member, model.settings):
             room = mebibytes(MIN_FREE_QUOTA_BYTES)
             return refusal(
@@ -102,7 +106,7 @@ def take_close(context: Context) -> Context:
     plan = "stopping all writes, then storing the rest of the change log and marking it as closed"
     answer = "; ".join([plan, *_close_warnings(model)])
     context = context.update(follower=expire_reads(model.follower))
-    return accepted(decide(CLOSURE, context, CloseOrdered()), answer)
+    return accepted(decide(CLOSURE, context, CloseAccepted()), answer)
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
@@ -110,11 +114,11 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     if blocker := phase_blocker(model.phase, CloseAsked) or close_blocker(model, now):
         return refused_dry_run(blocker)
     closure = model.record.closure
-    if closure is not None and closure.closed_at:
+    if closure is not None and closure.closed_revision:
         return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
     follower = model.follower
     revision = max(revision_of(model, member) for member in model.record.members)
-    backup_reason = why_backup(follower, closing=True)
+    backup_reason = new_backup_reason(follower, closing=True)
     backup = f", and a new backup is taken, because {backup_reason}" if backup_reason else ""
     lines = [
         f"the cluster has revision {revision}, and the backup target has revision {follower.end}",
@@ -152,10 +156,10 @@ def close_result(_order: Order, _before: Model, after: Model, now: float) -> Res
 
 def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
     """Return why the cluster cannot be reopened, or None."""
-    if force or model.settings.change_log or not closed(model):
+    if force or model.settings.change_log_interval or not closed(model):
         return None
     return refusal(
-        f"the closed mark cannot be removed, because {NO_LOG}, or skip this with reopen -force"
+        f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, or skip this with reopen -force"
     )
 
 
@@ -168,13 +172,13 @@ def take_reopen(context: Context) -> Context:
     if model.record.closure is None:
         return accepted(context, "nothing to do: the cluster is not closed")
     if force:
-        answer = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
+        answer = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS_WARNING}"
         return accepted(decide(CLOSURE, context, ReopenForced()), answer)
     answer = (
         "removing the closed mark at the backup target, then allowing writes; warning: "
-        f"{TWO_CLUSTERS}"
+        f"{TWO_CLUSTERS_WARNING}"
     )
-    return accepted(decide(CLOSURE, context, ReopenOrdered()), answer)
+    return accepted(decide(CLOSURE, context, ReopenAccepted()), answer)
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
@@ -187,7 +191,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
     lines = [
         f"1. the closed mark at the backup target {mark}",
         "2. the alarm is disarmed: clients can write, and the keys of expired leases are deleted",
-        f"warning: {TWO_CLUSTERS}",
+        f"warning: {TWO_CLUSTERS_WARNING}",
     ]
     return {"refused": "", "lines": lines}
 

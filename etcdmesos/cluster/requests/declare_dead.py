@@ -11,8 +11,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.missing_data import stop_waiting
-from etcdmesos.cluster.observe.tasks import take_end
+from etcdmesos.cluster.missing_data import stop_waiting_for_data
+from etcdmesos.cluster.observe.tasks import record_task_death
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.members import silent_for, statuses
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
@@ -24,7 +24,7 @@ from etcdmesos.cluster.replies import (
     refused_dry_run,
     request_blocker,
 )
-from etcdmesos.cluster.reseed.quorum_watch import watch
+from etcdmesos.cluster.reseed.quorum_watch import track_quorum_loss
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
 from etcdmesos.cluster.state import events as e
@@ -43,7 +43,7 @@ def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> Reas
         member = model.record.member(name)
         if member is None:
             return member_blocker(model, name)
-        if not model.ended(member) and (blocker := _liveness_blocker(model, member, now)):
+        if not model.has_exited(member) and (blocker := _liveness_blocker(model, member, now)):
             return blocker
     return None
 
@@ -54,7 +54,7 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
     if not member.tasks and member.outside is None:
         return refusal(f"{name} has not been launched yet")
     for status in statuses(model, member):
-        if status.state in ALIVE and status.task_id not in model.mesos.unaccounted:
+        if status.state in ALIVE and status.task_id not in model.mesos.unreconciled_tasks:
             return refusal(
                 f"{name} is running, according to its agent ({status.state.value}): stop its task "
                 "or, if the agent is dead too, wait until Mesos reports the agent as lost"
@@ -79,8 +79,8 @@ def take_declare_dead(context: Context) -> Context:
             context = context.update_member(as_mortal(member))
     for status in ends_of(model.record, names):
         if not model.known_dead(status.task_id):
-            context = take_end(context, status)
-    return accepted(stop_waiting(context, names), f"declared {', '.join(names)} dead")
+            context = record_task_death(context, status)
+    return accepted(stop_waiting_for_data(context, names), f"declared {', '.join(names)} dead")
 
 
 def ends_of(record: Record, names: Iterable[str]) -> list[TaskStatus]:
@@ -129,7 +129,7 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
     """Describe what the probes and Mesos say about whether `member` is alive."""
     silence = silent_for(model, member, now)
     health = f"has not answered for {silence:.0f} s" if silence else "answers"
-    if model.ended(member):
+    if model.has_exited(member):
         health = "is known to be dead"
     if member.outside is not None:
         return f"{member.name} at {member.host} {health}; Mesos does not track external members"
@@ -145,14 +145,14 @@ def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str
     members = tuple(as_mortal(m) if m.name in names else m for m in model.record.members)
     record = evolve(model.record, members=members)
     after = evolve(model, record=record, tasks={**model.tasks, **dead_tasks})
-    after = stop_waiting(Context(model=after, event=TimerFired(), now=now), names).model
-    paused = "nothing else would happen until the pause ends" if model.pause(now) else ""
-    if all(after.ended(member) for member in after.record.members):
+    after = stop_waiting_for_data(Context(model=after, event=TimerFired(), now=now), names).model
+    paused = "nothing else would happen until the pause ends" if model.active_pause(now) else ""
+    if all(after.has_exited(member) for member in after.record.members):
         blocker = paused or gate.blocker(after, RestoreLost(), now)
         next_step = blocker or "it would be restored from its newest backup at once"
         return f"every member would be dead, and the cluster lost: {next_step}"
     if quorum_gone(after, now):
-        after = watch(Context(model=after, event=TimerFired(), now=now)).model
+        after = track_quorum_loss(Context(model=after, event=TimerFired(), now=now)).model
         blocker = paused or gate.blocker(after, BeginReseed(), now)
         return f"quorum would be lost: {blocker or 'the cluster would be reseeded at once'}"
     return f"{', '.join(names)} would be replaced one by one{' after the pause' if paused else ''}"

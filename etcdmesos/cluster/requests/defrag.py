@@ -25,11 +25,11 @@ from etcdmesos.cluster.state.model import Context, Model
 
 def defrag_blocker(model: Model, now: float) -> Reason | None:
     """Return why a new defragmentation cannot begin now, or None."""
-    if model.defrag is not None and model.defrag.under_way and model.defrag.early:
+    if model.defrag is not None and model.defrag.in_progress and model.defrag.early:
         return refusal(
             "not now: -auto-defrag is defragmenting members; try again when it has finished"
         )
-    if blocker := defrag.doing(model) or phase_blocker(model.phase, DefragAsked):
+    if blocker := defrag.current_defrag_step(model) or phase_blocker(model.phase, DefragAsked):
         return blocker
     if blocker := gate.blocker(model, DefragmentMember(), now):
         return refusal(f"not now: {blocker}; members do not answer during defragmentation")
@@ -42,11 +42,11 @@ def take_defrag(context: Context) -> Context:
     if blocker := request_blocker(model):
         return refused(context, blocker)
     run_compacts = model.defrag is not None and not model.defrag.early
-    if run_compacts and (progress := defrag.doing(model)):
+    if run_compacts and (progress := defrag.current_defrag_step(model)):
         return accepted(context, str(progress))
     if blocker := defrag_blocker(model, context.now):
         return refused(context, blocker)
-    context = defrag.begin(context)
+    context = defrag.start_full_defrag(context)
     return accepted(context, "compacting all history, then defragmenting the members one by one")
 
 
@@ -60,7 +60,7 @@ def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
         "members would be defragmented one by one, and each would be unavailable during its turn:",
     ]
     for member in sorted(voters(model.record), key=lambda member: member.id == state.leader):
-        latest = model.view(member.name).latest
+        latest = model.member_view(member.name).latest
         if latest is not None:
             unused = mebibytes(max(0, latest.db_size - latest.db_size_in_use))
             note = " (the leader, so it comes last)" if member.id == state.leader else ""
@@ -76,4 +76,4 @@ def defrag_result(order: Order, _before: Model, after: Model, _now: float) -> Re
     run = after.defrag
     if run is None or order.predates_failover(after):
         return LOST_IN_FAILOVER
-    return None if run.under_way else Result(str(run.outcome or "done"), failed=run.failed)
+    return None if run.in_progress else Result(str(run.outcome or "done"), failed=run.failed)

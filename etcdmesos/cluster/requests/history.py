@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from attrs import fields
 
-from etcdmesos.backups.source import shown
+from etcdmesos.backups.source import redact_source
 from etcdmesos.cluster.requests.handlers import END_CONDITIONS, ends_when_accepted
 from etcdmesos.cluster.requests.order import (
     Order,
@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.statemachine.step import Event, Step
 from etcdmesos.statemachine.triggers import event_name
-from etcdmesos.untrusted_text import cut, printable
+from etcdmesos.untrusted_text import printable, truncate_text
 
 
 def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[HistoryEntry]:
@@ -58,7 +58,7 @@ def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
 
 def result_entry(order: Order, before: Model, after: Model, now: float) -> HistoryEntry | None:
     """Return the entry that ends `order`, or None if it is still in progress after this step."""
-    if not after.in_charge:
+    if not after.may_change_record:
         return None
     result = END_CONDITIONS[order.operation](order, before, after, now)
     if result is None:
@@ -85,8 +85,8 @@ def _arguments(event: OperatorAsked) -> dict[str, str]:
         if field.name not in ("number", "by") and value != field.default:
             text = ", ".join(value) if isinstance(value, tuple) else str(value)
             if field.name == "source":
-                text = shown(text)  # A URL may contain a password.
-            arguments[field.name] = cut(printable(text), 200)
+                text = redact_source(text)  # A URL may contain a password.
+            arguments[field.name] = truncate_text(printable(text), 200)
     return arguments
 
 

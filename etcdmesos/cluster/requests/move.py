@@ -11,13 +11,13 @@ from typing import Any
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.migration.decisions import (
     MOVE,
-    InwardOrdered,
-    OutsiderInvited,
-    OutwardOrdered,
+    ExternalMemberInvited,
+    MoveInAccepted,
+    MoveOutAccepted,
 )
-from etcdmesos.cluster.migration.failures import forget_failures
-from etcdmesos.cluster.migration.members import OURS
-from etcdmesos.cluster.migration.stages import NOT_STARTED
+from etcdmesos.cluster.migration.failures import reset_failed_learners
+from etcdmesos.cluster.migration.members import OWN_MEMBER_NAME
+from etcdmesos.cluster.migration.stages import STEPS_BEFORE_START
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
@@ -33,7 +33,7 @@ from etcdmesos.cluster.replies import (
 from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled, succeeded
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.etcd.members import place_of
+from etcdmesos.etcd.members import parse_etcd_url
 from etcdmesos.statemachine.context import event_of
 
 EXTERNAL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
@@ -52,13 +52,13 @@ def take_move_in(context: Context) -> Context:
         answer = "all members will stay on Mesos"
     else:
         return accepted(context, "nothing to do: all members run on Mesos")
-    return accepted(decide(MOVE, forget_failures(context), InwardOrdered()), answer)
+    return accepted(decide(MOVE, reset_failed_learners(context), MoveInAccepted()), answer)
 
 
 def move_in_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
     """End the order when the last external member has been removed."""
     record = after.record
-    if record.moves_out:
+    if record.is_moving_out:
         return failed("the move-in was cancelled by etcd-mesos-ctl move-out")
     if record.move is not None or not has_settled(after, now):
         return None
@@ -77,17 +77,17 @@ def move_out_blocker(model: Model, new_member: str) -> Reason | None:
     record = model.record
     name, _, url = new_member.partition("=")
     joining = learner(record)
-    if joining is not None and joining.outside is not None and joining.step in NOT_STARTED:
+    if joining is not None and joining.outside is not None and joining.step in STEPS_BEFORE_START:
         return refusal(
             f"start {joining.name} first, or remove it with etcd-mesos-ctl replace {joining.name}"
         )
-    if not EXTERNAL_NAME.fullmatch(name) or OURS.fullmatch(name):
+    if not EXTERNAL_NAME.fullmatch(name) or OWN_MEMBER_NAME.fullmatch(name):
         return refusal(
             f"'{new_member:.200}' must be NAME=PEER_URL, such as a=http://a.example.com:2380; NAME "
             "may contain letters, digits, '.', '_' and '-', and names like etcd-1 are reserved"
         )
     try:
-        scheme, _, _ = place_of(url)
+        scheme, _, _ = parse_etcd_url(url)
     except ValueError as error:
         return refusal(f"the peer URL of {name}: {error}")
     if record.member(name) is not None:
@@ -110,13 +110,15 @@ def take_move_out(context: Context) -> Context:
     new_member = event_of(context, MoveOutAsked).member
     if blocker := request_blocker(model) or move_out_blocker(model, new_member):
         return refused(context, blocker)
-    context = decide(MOVE, context, OutwardOrdered())
+    context = decide(MOVE, context, MoveOutAccepted())
     if not new_member:
         answer = "members on Mesos will be removed once external members have caught up"
         return accepted(context, answer)
     name, _, peer_url = new_member.partition("=")
     answer = f"adding {name} to etcd's member list: start it with the command that status will show"
-    return accepted(decide(MOVE, context, OutsiderInvited(name=name, peer_url=peer_url)), answer)
+    return accepted(
+        decide(MOVE, context, ExternalMemberInvited(name=name, peer_url=peer_url)), answer
+    )
 
 
 def dry_run_of_move_out(model: Model, new_member: str, now: float) -> dict[str, Any]:

@@ -6,9 +6,9 @@ Its precondition is in `membership/leader_transfer.py`, because the planners als
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.leader_transfer import (
-    hand_over,
+    best_successor,
     leader_transfer_blocker,
-    successor,
+    transfer_leadership,
 )
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
@@ -26,9 +26,9 @@ def take_move_leader(context: Context) -> Context:
     if blocker := request_blocker(model) or leader_transfer_blocker(model, context.now, name):
         return refused(context, blocker)
     state = assess(model, context.now)
-    member = model.record.member(name) or successor(model, state, context.now)
+    member = model.record.member(name) or best_successor(model, state, context.now)
     assert member is not None
-    context = hand_over(context, state, member)
+    context = transfer_leadership(context, state, member)
     return accepted(context, f"moving leadership to {member.name}")
 
 
@@ -40,9 +40,11 @@ def move_leader_result(order: Order, _before: Model, after: Model, now: float) -
         return None
     state = assess(after, now)
     leader = next((m.name for m in after.record.members if m.id == state.leader), "")
-    transferred_at = after.handover.done_at
+    transferred_at = after.leader_transfer.done_at
     if transferred_at is None:
         still_leads = f"{leader} is still the leader: " if leader else ""
         return failed(f"{still_leads}etcd did not transfer leadership")
-    probed_since = all(after.view(name).latest_at > transferred_at for name in state.agreeing)
+    probed_since = all(
+        after.member_view(name).latest_at > transferred_at for name in state.agreeing
+    )
     return succeeded(f"{leader} is now the leader") if leader and probed_since else None

@@ -13,13 +13,13 @@ from attrs import frozen
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import silent_for
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.reseed import CompletedReseed
+from etcdmesos.cluster.state.restore import CompletedRestore
 
 RECORD_PRECISION_SECONDS = 1.0
 """The record stores times in whole seconds."""
 
-Recoveries = Sequence[Reseeded] | Sequence[Restored]
+Recoveries = Sequence[CompletedReseed] | Sequence[CompletedRestore]
 
 
 @frozen(kw_only=True)
@@ -57,7 +57,9 @@ class Order:
             return False
         completed_at = listed_after[-1].at
         # After a failover, the two times are from different clocks, so prefer what this step shows.
-        added_now = before.in_charge and all(known.at != completed_at for known in listed_before)
+        added_now = before.may_change_record and all(
+            known.at != completed_at for known in listed_before
+        )
         return added_now or completed_at >= self.at - RECORD_PRECISION_SECONDS
 
 
@@ -101,7 +103,7 @@ def has_settled(model: Model, now: float) -> bool:
     members = model.record.members
     member_missing = len(members) < model.record.target_size
     member_down = any(
-        model.ended(member) or silent_for(model, member, now) > model.settings.probe_patience
+        model.has_exited(member) or silent_for(model, member, now) > model.settings.probe_patience
         for member in members
     )
     return assess(model, now).serving and (member_missing or member_down or model.phase == "paused")

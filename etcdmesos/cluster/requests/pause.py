@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.migration.failures import forget_failures, stopped
+from etcdmesos.cluster.migration.failures import adoption_retry_blocker, reset_failed_learners
 from etcdmesos.cluster.pause import end_pause
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Pause
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
-from etcdmesos.untrusted_text import cut
+from etcdmesos.untrusted_text import truncate_text
 
 
 def pause_request_blocker(model: Model, seconds: float) -> Reason | None:
@@ -32,8 +32,8 @@ def take_pause(context: Context) -> Context:
         return refused(context, blocker)
     since = model.unix_time(context.now)
     until = since + event.seconds if event.seconds else 0.0
-    current = model.pause(context.now)
-    reason = cut(event.reason) or (current.reason if current is not None else "")
+    current = model.active_pause(context.now)
+    reason = truncate_text(event.reason) or (current.reason if current is not None else "")
     pause = Pause(since=since, until=until, reason=reason)
     how_long = f"until {iso(until)}" if until else "until you resume it"
     note = "; work in progress will finish first" if model.phase != "paused" else ""
@@ -42,16 +42,16 @@ def take_pause(context: Context) -> Context:
 
 def pause_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
     """End the order when the pause is over.  Unlike this, `pause -wait` returns when it begins."""
-    return None if after.pause(now) else succeeded("the scheduler has resumed")
+    return None if after.active_pause(now) else succeeded("the scheduler has resumed")
 
 
 def take_resume(context: Context) -> Context:
     """End the pause, and continue the adoption of an external cluster if failures stopped it."""
     if blocker := request_blocker(context.model):
         return refused(context, blocker)
-    adoption_stopped = stopped(context.model) is not None
-    context = forget_failures(context)
-    if context.model.pause(context.now) is not None:
+    adoption_stopped = adoption_retry_blocker(context.model) is not None
+    context = reset_failed_learners(context)
+    if context.model.active_pause(context.now) is not None:
         return accepted(end_pause(context), "the scheduler has resumed")
     if adoption_stopped:
         return accepted(context, "resuming the adoption")

@@ -24,8 +24,8 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.status.leftovers import describe_kept_data, describe_unique_writes
-from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
+from etcdmesos.cluster.status.leftovers import count_unique_writes, describe_kept_data
+from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
 from etcdmesos.statemachine.context import event_of
 
 
@@ -49,12 +49,12 @@ def take_release(context: Context) -> Context:
     names = event_of(context, ReleaseAsked).members
     if blocker := request_blocker(model) or release_blocker(model, names):
         return refused(context, blocker)
-    context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
+    context = retire_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
         if not leftover.released:
-            context = leave_volumes(context, [leftover.member])
+            context = retire_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
-    context = give_up_volumes(context, names).update_record(
+    context = mark_volumes_disposable(context, names).update_record(
         lost_members=tuple(
             evolve(lost, volume=0.0, sandbox="", data_gone=True) if lost.name in names else lost
             for lost in record.lost_members
@@ -80,7 +80,7 @@ def _describe_deletion(model: Model, name: str, now: float) -> Iterator[str]:
         yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"
     elif leftover is not None and backup_of(model, leftover):
         yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
-    elif leftover is not None and (writes := describe_unique_writes(leftover)):
+    elif leftover is not None and (writes := count_unique_writes(leftover)):
         yield f"writes that only {name} has would be lost: {writes}"
     else:
         yield f"writes that only {name} has would be lost"

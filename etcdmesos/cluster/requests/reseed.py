@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.health.availability import unreported
-from etcdmesos.cluster.queries.copies import log_end, newest_backup, of_member
+from etcdmesos.cluster.health.availability import is_silent_without_report
+from etcdmesos.cluster.queries.copies import copy_of_member, log_end, newest_backup
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import (
     dead_names,
@@ -24,8 +24,8 @@ from etcdmesos.cluster.queries.members import (
 from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import held_names, seed_of
-from etcdmesos.cluster.queries.revisions import highest_revision, raises_revisions
-from etcdmesos.cluster.reason import Code, Reason, refusal, sentence
+from etcdmesos.cluster.queries.revisions import can_bump_revisions, highest_revision
+from etcdmesos.cluster.reason import Code, Reason, join_reasons, refusal
 from etcdmesos.cluster.replies import (
     accepted,
     phase_blocker,
@@ -34,15 +34,15 @@ from etcdmesos.cluster.replies import (
     request_blocker,
 )
 from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
-from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
-from etcdmesos.cluster.reseed.stages import begin, overdue
+from etcdmesos.cluster.reseed.decisions import RESEED, OperatorRequested, SeedFailed
+from etcdmesos.cluster.reseed.stages import begin_reseed, seed_exited_or_timed_out
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed
 from etcdmesos.cluster.state.events import ReseedAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.cluster.status.reseed import of_a_reseeding
+from etcdmesos.cluster.status.reseed import describe_reseed
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.statemachine.context import event_of
 
@@ -59,7 +59,7 @@ def reseed_request_blocker(model: Model, now: float, seed_name: str) -> Reason |
     if blocker := gate.blocker(model, BeginReseed(by_operator=True), now):
         return blocker
     seed = seed_of(model.record)
-    if seed is not None and not overdue(model, seed, now):
+    if seed is not None and not seed_exited_or_timed_out(model, seed, now):
         waiting = Reason(Code.WAITING_FOR_SEED, member=seed.name)
         return refusal(f"a reseed is in progress: {waiting}")
     return None
@@ -70,7 +70,7 @@ def _seed_blocker(model: Model, name: str) -> Reason | None:
     member = model.record.member(name)
     if member is None:
         return refusal(f"there is no member {name}")
-    if model.ended(member):
+    if model.has_exited(member):
         return refusal(f"{name} is known to be dead")
     return None if member in reachable_members(model) else refusal(f"{name} is unreachable")
 
@@ -84,21 +84,21 @@ def take_reseed(context: Context) -> Context:
     answer = f"reseeding from {name or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
     if reseed is None or reseed.stage is ReseedStage.RELEASING:
-        context = begin(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
+        context = begin_reseed(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
         return accepted(context, answer)
     if reseed.stage is ReseedStage.SEEDING:
         context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
-    return accepted(decide(RESEED, context, Ordered(why=BY_REQUEST, member=name)), answer)
+    return accepted(decide(RESEED, context, OperatorRequested(why=BY_REQUEST, member=name)), answer)
 
 
 def reseed_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
     """End the order when the record lists a new reseed, or no reseed is in progress any more."""
     reseeds = after.record.reseeds
     if order.has_completed(before, before.record.reseeds, reseeds):
-        return succeeded(of_a_reseeding(reseeds[-1]))
+        return succeeded(describe_reseed(reseeds[-1]))
     if after.record.reseed is not None:
         return None
-    return failed(f"the reseed was abandoned: {sentence(reasons(after, now))}")
+    return failed(f"the reseed was abandoned: {join_reasons(reasons(after, now))}")
 
 
 def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, Any]:
@@ -131,7 +131,11 @@ def _stoppable_members(model: Model, now: float) -> list[Member]:
 
     Mesos takes a while to report a lost machine, so a member that it calls reachable may not be.
     """
-    return [member for member in reachable_members(model) if not unreported(model, member, now)]
+    return [
+        member
+        for member in reachable_members(model)
+        if not is_silent_without_report(model, member, now)
+    ]
 
 
 def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[str]:
@@ -140,7 +144,7 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
     for member in model.record.members:
         line = f"{member.name} on {member.hostname} ({member.role.value}) "
         line += _describe_health(model, member, now)
-        if latest := model.view(member.name).latest:
+        if latest := model.member_view(member.name).latest:
             line += f"; last seen at revision {latest.revision}, index {latest.commit_index}"
         lines.append(line)
     sizes = sorted({len(voters) for voters in configurations(model.record)})
@@ -160,9 +164,9 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
 def _describe_health(model: Model, member: Member, now: float) -> str:
     """Describe whether `member` is alive and reachable, in words that follow its name."""
     silence = f"has been silent for {silent_for(model, member, now):.0f} s"
-    if model.ended(member):
+    if model.has_exited(member):
         return "is dead"
-    if unreported(model, member, now):
+    if is_silent_without_report(model, member, now):
         return f"{silence}, but Mesos still reports it as running"
     if member not in reachable_members(model):
         lost = is_unreachable(model, member)
@@ -177,11 +181,11 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
     """Describe the steps of a reseed from `seed_name`, or from the best survivor if it is ""."""
     seed = seed_name or "the member with the highest commit index"
     backup = None if seed_name else newest_backup(model)
-    revisions = [of_member(model, member).revision for member in reachable_members(model)]
+    revisions = [copy_of_member(model, member).revision for member in reachable_members(model)]
     source = "its snapshot"
     if backup and backup.revision > max(revisions, default=0):
         source = f"backup {backup.name}"
-    if raises_revisions(model):
+    if can_bump_revisions(model):
         numbering = "with raised revisions"
     else:
         numbering = "with the snapshot's revisions, so clients may see them go back"
@@ -202,7 +206,7 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
 
 def _describe_change_log(model: Model, seed_name: str) -> list[str]:
     """Describe what the change log would add to the seed's data, without reading the log."""
-    if not model.settings.change_log:
+    if not model.settings.change_log_interval:
         return []
     if seed_name:
         candidates = [member for member in reachable_members(model) if member.name == seed_name]
@@ -210,7 +214,9 @@ def _describe_change_log(model: Model, seed_name: str) -> list[str]:
         candidates = [member for member in reachable_members(model) if not member.corrupt]
     if any(member.corrupt for member in candidates):
         return [f"the change log is not used, because {seed_name} is corrupt"]
-    seed_revision = max((of_member(model, member).revision for member in candidates), default=0)
+    seed_revision = max(
+        (copy_of_member(model, member).revision for member in candidates), default=0
+    )
     log_revision = log_end(model)
     if not seed_revision or log_revision <= seed_revision:
         return ["before step 4, any newer revisions in the change log are added to the snapshot"]
@@ -221,7 +227,7 @@ def _describe_change_log(model: Model, seed_name: str) -> list[str]:
 
 def _learner_warning(model: Model, learners: tuple[Member, ...]) -> str:
     """Return the warning for a reseed whose only survivors are `learners`, which may lack data."""
-    revisions = [latest.revision for m in learners if (latest := model.view(m.name).latest)]
+    revisions = [latest.revision for m in learners if (latest := model.member_view(m.name).latest)]
     revision = f" (it is at revision {max(revisions)})" if revisions else ""
     return (
         f"{only_learners_reason(learners)}{revision}; the voters' data is still in their "

@@ -8,14 +8,14 @@ from etcdmesos.cluster.requests.order import Order, Result, failed, has_settled,
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Step
-from etcdmesos.cluster.state.settings import LARGEST
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
 from etcdmesos.statemachine.context import event_of
 
 
 def resize_blocker(size: int) -> Reason | None:
     """Return why a cluster cannot have `size` members, or None."""
-    if not 1 <= size <= LARGEST:
-        return refusal(f"a cluster must have 1 to {LARGEST} members, not {size}")
+    if not 1 <= size <= MAX_CLUSTER_SIZE:
+        return refusal(f"a cluster must have 1 to {MAX_CLUSTER_SIZE} members, not {size}")
     return None
 
 

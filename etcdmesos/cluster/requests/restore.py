@@ -10,12 +10,18 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.history import described
+from etcdmesos.backups.history import describe_windows
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END, Moment
-from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE, NoSuchBackup, Source, Unsound
-from etcdmesos.cluster.backups.change_log import restorable
-from etcdmesos.cluster.backups.member_choice import chosen
+from etcdmesos.backups.source import (
+    LATEST,
+    SNAPSHOT_ONLY_NOTICE,
+    DamagedBackup,
+    NoSuchBackup,
+    Source,
+)
+from etcdmesos.cluster.backups.change_log import restorable_windows
+from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.backups.undo import repeat_note, repeat_warning
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
@@ -24,9 +30,9 @@ from etcdmesos.cluster.queries.members import (
     all_ended,
 )
 from etcdmesos.cluster.queries.revisions import (
+    can_bump_revisions,
     highest_revision,
-    published,
-    raises_revisions,
+    newest_visible_revision,
     revision_of,
 )
 from etcdmesos.cluster.reason import Reason, refusal
@@ -42,18 +48,18 @@ from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.permission import (
     known_backup,
     moment_blocker,
+    parse_backup_source,
     source_blocker,
-    source_of,
 )
 from etcdmesos.cluster.restore.rollback import external_members_blocker
-from etcdmesos.cluster.restore.starting import begin
+from etcdmesos.cluster.restore.starting import begin_restore
 from etcdmesos.cluster.restore.users import users_warning
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.cluster.status.restore import of_a_restore, to_copy
+from etcdmesos.cluster.status.restore import data_left_behind_reasons, describe_restore
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
@@ -91,22 +97,22 @@ def restore_request_blocker(model: Model) -> Reason | None:
 def rollback_blocker(model: Model, now: float) -> Reason | None:
     """Return why the operator cannot roll the running cluster back now, or None."""
     if blocker := (
-        phase_blocker(model.phase, RestoreAsked, "over_living")
+        phase_blocker(model.phase, RestoreAsked, "rollback_requested")
         or restore_blocker(model)
         or external_members_blocker(model)
     ):
         return blocker
-    if not raises_revisions(model):
+    if not can_bump_revisions(model):
         return refusal(
             "the restore tool cannot bump revisions, so clients would not notice the restore: use "
             "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
         )
     if model.settings.backups is None:
         return refusal("an undo backup is required first: start the scheduler with -backup-url")
-    if chosen(model, assess(model, now), now) is None:
+    if member_to_back_up(model, assess(model, now), now) is None:
         return refusal("an undo backup is required first, but no member can give a backup now")
     own_executor = program_versions(model.settings.artifacts)["executor"]
-    if any(member.given.get("executor") != own_executor for member in model.record.members):
+    if any(member.launch_config.get("executor") != own_executor for member in model.record.members):
         return refusal(
             "members run a different executor version, which may not support this restore: run "
             "etcd-mesos-ctl rollout start first"
@@ -123,7 +129,9 @@ def take_restore_asked(context: Context) -> Context:
     if isinstance(source, Reason):
         return refused(context, source)
     older = _allows_older_backup(context)
-    begun = begin(context, source, "the operator requested it", older=older, by_operator=True)
+    begun = begin_restore(
+        context, source, "the operator requested it", older=older, by_operator=True
+    )
     if model.phase == "lost" and not all_ended(model):
         # A task is looking for missing data, and starts etcd if it finds any.  Defer the restore
         # until that is known.
@@ -136,16 +144,18 @@ def take_rollback_asked(context: Context) -> Context:
     model = context.model
     if blocker := request_blocker(model) or rollback_blocker(model, context.now):
         return refused(context, blocker)
-    if (current := model.restore_prepared()) is not None:
+    if (current := model.pending_rollback()) is not None:
         busy = refusal(f"the cluster is already being rolled back to {current.source}")
         return refused(context, busy)
     source = _requested_source(context)
     if isinstance(source, Reason):
         return refused(context, source)
     answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
-    if source.newest and source.at is None and model.settings.change_log:
-        answer += f"; {SNAPSHOT_ALONE}"
-    return accepted(rollback.begin(context, source, older=_allows_older_backup(context)), answer)
+    if source.newest and source.at is None and model.settings.change_log_interval:
+        answer += f"; {SNAPSHOT_ONLY_NOTICE}"
+    return accepted(
+        rollback.begin_rollback(context, source, older=_allows_older_backup(context)), answer
+    )
 
 
 def _requested_source(context: Context) -> Source | Reason:
@@ -153,7 +163,7 @@ def _requested_source(context: Context) -> Source | Reason:
     model = context.model
     event = event_of(context, RestoreAsked)
     try:
-        source = source_of(model, event.source)
+        source = parse_backup_source(model, event.source)
         source = evolve(source, at=event.at, without_leased=event.without_leased)
     except BadUsage as error:
         return refusal(str(error))
@@ -170,8 +180,8 @@ def restore_result(order: Order, before: Model, after: Model, now: float) -> Res
     record = after.record
     if order.has_completed(before, before.record.restores, record.restores):
         restored = record.restores[-1]
-        return succeeded(of_a_restore(restored) + repeat_note(record.restores, restored))
-    preparing = after.restore_prepared() is not None or record.deferred_restore is not None
+        return succeeded(describe_restore(restored) + repeat_note(record.restores, restored))
+    preparing = after.pending_rollback() is not None or record.deferred_restore is not None
     if preparing or in_progress(after, Operation.RESTORE, now):
         return None
     is_rollback = "over_living" in order.arguments
@@ -209,12 +219,12 @@ def dry_run_of_restore(
     if is_rollback or without_leased:
         steps.append(_WITHOUT_LEASED if without_leased else _WITH_LEASED)
     try:
-        source = evolve(source_of(model, text), at=at)
+        source = evolve(parse_backup_source(model, text), at=at)
         backup = None
         # Only the backup target can tell which backup leads to a moment.
         if source.name or at in (None, END):
             backup = known_backup(model, source, living=is_rollback and at is None)
-    except (BadUsage, NoSuchBackup, Unsound) as error:
+    except (BadUsage, NoSuchBackup, DamagedBackup) as error:
         return {**refused_dry_run(blocker or refusal(str(error))), "backup": None}
     blocker = blocker or source_blocker(model, source) or moment_blocker(model, source, now)
     if warning := users_warning(model, source, backup):
@@ -238,8 +248,8 @@ def _describe_source(
     if source.folder or (backup is None and source.at in (None, END)):
         return [f"{source} is checked when it is restored"]
     if source.at not in (None, END) or backup is None:
-        return [f"the moment is {source.at}; {described(restorable(model))}"]
-    logs = (log for log in restorable(model) if log.cluster_id == backup.cluster_id)
+        return [f"the moment is {source.at}; {describe_windows(restorable_windows(model))}"]
+    logs = (log for log in restorable_windows(model) if log.cluster_id == backup.cluster_id)
     log = next((log for log in logs if log.first <= backup.revision < log.last), None)
     if log is None:
         return _describe_backup(model, backup, backup.revision)
@@ -247,7 +257,9 @@ def _describe_source(
     if uses_log:
         extended = f"the change log extends it to revision {log.last}, as of {iso(log.until)}"
         return _describe_backup(model, backup, log.last, extended)
-    unused = SNAPSHOT_ALONE if source.newest else f"-at=end would extend it to revision {log.last}"
+    unused = (
+        SNAPSHOT_ONLY_NOTICE if source.newest else f"-at=end would extend it to revision {log.last}"
+    )
     return _describe_backup(model, backup, backup.revision, unused)
 
 
@@ -276,7 +288,7 @@ def _describe_loss(model: Model, backup: Manifest, restored_revision: int) -> st
             "everything written since would be missing"
         )
     member_revisions = (revision_of(model, member) for member in model.record.members)
-    missing = max([published(model), *member_revisions]) - restored_revision
+    missing = max([newest_visible_revision(model), *member_revisions]) - restored_revision
     if missing <= 0:
         return "no known write would be missing"
     return f"at least {missing} revisions would be missing"
@@ -284,7 +296,7 @@ def _describe_loss(model: Model, backup: Manifest, restored_revision: int) -> st
 
 def _restore_steps(model: Model) -> list[str]:
     """Describe the steps that restore a lost cluster."""
-    if raises_revisions(model):
+    if can_bump_revisions(model):
         numbering = "raised revisions"
     else:
         numbering = "the backup's revisions, so clients see some of them twice"
@@ -294,5 +306,5 @@ def _restore_steps(model: Model) -> list[str]:
         f"3. it restores the backup as a new cluster, with a new cluster ID and {numbering}",
         "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
-        *map(str, to_copy(model.record.members)),
+        *map(str, data_left_behind_reasons(model.record.members)),
     ]

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.membership.expiry import certificate_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.replies import (
@@ -22,19 +22,17 @@ from etcdmesos.cluster.replies import (
 )
 from etcdmesos.cluster.requests.order import Order, Result, failed, succeeded
 from etcdmesos.cluster.rollout.running import (
-    begin as begin_rollout,
-)
-from etcdmesos.cluster.rollout.running import (
-    end,
-    outdated,
+    outdated_voters,
+    remove_rollout,
     rollout_blocker,
-    take_back,
+    start_rollout,
+    start_rollout_undo,
 )
 from etcdmesos.cluster.rollout.undo import UNDONE, undo_blocker
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.cluster.status.rollout import of_the_rollout
+from etcdmesos.cluster.status.rollout import rollout_reasons
 from etcdmesos.statemachine.context import event_of
 
 ACTIONS = ("start", "pause", "resume", "stop", "undo")
@@ -53,7 +51,9 @@ def take_rollout(context: Context) -> Context:
     if blocker := _control_blocker(model, event.action):
         return refused(context, blocker)
     if event.action == "stop":
-        return accepted(end(context), "stopped the rollout; updated members are not rolled back")
+        return accepted(
+            remove_rollout(context), "stopped the rollout; updated members are not rolled back"
+        )
     assert model.record.rollout is not None
     paused = event.action == "pause"
     answer = "paused the rollout until you resume it" if paused else "resumed the rollout"
@@ -94,7 +94,7 @@ def _start_blocker(model: Model, now: float, *, without_backup: bool) -> Reason 
         return blocker
     if model.backups.failures and not without_backup:
         return refusal(
-            f"{trouble(model)}: fix the backups, or continue with rollout start -without-backup"
+            f"{backup_problem(model)}: fix the backups, or continue with rollout start -without-backup"
         )
     return None
 
@@ -104,12 +104,12 @@ def _start(context: Context, *, without_backup: bool) -> Context:
     model = context.model
     if blocker := _start_blocker(model, context.now, without_backup=without_backup):
         if blocker.code is Code.UP_TO_DATE:
-            return accepted(end(context), f"nothing to do: {blocker}")
+            return accepted(remove_rollout(context), f"nothing to do: {blocker}")
         return refused(context, blocker)
-    names = ", ".join(outdated(model))
+    names = ", ".join(outdated_voters(model))
     rollout = model.record.rollout
     if rollout is None or rollout.stopped:
-        context = begin_rollout(context, without_backup=without_backup)
+        context = start_rollout(context, without_backup=without_backup)
         return accepted(context, f"updating {names} one by one")
     if without_backup and not rollout.without_backup:
         context = context.update_record(rollout=evolve(rollout, without_backup=True))
@@ -125,15 +125,15 @@ def _undo(context: Context) -> Context:
         return accepted(context, f"the rollout {state}")
     if blocker := undo_blocker(context.model):
         return refused(context, blocker)
-    context = take_back(context)
-    names = ", ".join(outdated(context.model)) or "no member"
+    context = start_rollout_undo(context)
+    names = ", ".join(outdated_voters(context.model)) or "no member"
     return accepted(context, f"rolling back {names} one by one")
 
 
 def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
     """Describe which members differ from the scheduler's flags, and how."""
-    lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated(model).items()]
-    lines += [str(reason) for reason in of_the_rollout(model, now)]
+    lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated_voters(model).items()]
+    lines += [str(reason) for reason in rollout_reasons(model, now)]
     rollout = model.record.rollout
     if rollout is not None and not rollout.stopped:
         return {"refused": "a rollout is already in progress", "lines": lines}
@@ -153,6 +153,6 @@ def rollout_result(order: Order, _before: Model, after: Model, _now: float) -> R
         if rollout is None:
             return failed("an operator stopped the rollout before it was undone")
         return succeeded("all members have been rolled back")
-    if rollout is not None or outdated(after):
+    if rollout is not None or outdated_voters(after):
         return failed("an operator stopped the rollout: members still differ from the flags")
     return succeeded("all members match the scheduler's flags")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.migration.members import uninstall_blocker
-from etcdmesos.cluster.reason import Reason, refusal, sentence
+from etcdmesos.cluster.reason import Reason, join_reasons, refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.requests.order import Order, Result, succeeded
 from etcdmesos.cluster.state import events as e
@@ -44,12 +44,12 @@ def take_uninstall(context: Context) -> Context:
 
 def uninstall_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
     """End the order when Mesos has removed the framework."""
-    return succeeded(sentence(reasons(after, now))) if after.framework_is_over else None
+    return succeeded(join_reasons(reasons(after, now))) if after.framework_uninstalled else None
 
 
 def forget_blocker(model: Model) -> Reason | None:
     """Return why the cluster's record cannot be archived, or None."""
-    if model.mesos.removed:
+    if model.mesos.framework_removed:
         return None
     return refusal(
         f"Mesos has not removed framework {model.record.framework_id} of cluster "
@@ -69,5 +69,5 @@ def take_forget(context: Context) -> Context:
         f"archiving the record of cluster {name} and exiting; the next scheduler to start will "
         "bootstrap a new cluster"
     )
-    task = evolve(model.operator_task, forgetting=True)
+    task = evolve(model.operator_task, forget_requested=True)
     return accepted(context.update(operator_task=task), answer)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.cutover import left_behind, replace_cluster
-from etcdmesos.cluster.leftovers.choice import after_reseed
-from etcdmesos.cluster.membership.removal import dismiss
+from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster
+from etcdmesos.cluster.leftovers.choice import leftovers_after_reseed
+from etcdmesos.cluster.membership.removal import release_tasks_and_volumes
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
-from etcdmesos.cluster.state.reseed import Reseed, Reseeded
-from etcdmesos.cluster.state.restore import Restored, RestorePoint
+from etcdmesos.cluster.state.record import MAX_RECOVERY_HISTORY, Member
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
+from etcdmesos.cluster.state.restore import CompletedRestore, RestorePoint
 from etcdmesos.etcd.raft_log import committed_revision
 
 
@@ -22,23 +22,24 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     """Make the verified `seed` the cluster, and have the tasks of all other members killed."""
     model = context.model
     record = model.record
-    view = model.view(seed.name)
+    view = model.member_view(seed.name)
     assert view.latest is not None
     history: dict[str, Any] = {
         "reseeds": (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))[
-            -LONGEST_HISTORY:
+            -MAX_RECOVERY_HISTORY:
         ],
         "reseed_count": record.reseed_count + 1,
     }
-    if reseed.living and reseed.point is not None:
+    if reseed.cluster_was_serving and reseed.point is not None:
         entry = _rollback_history_entry(model, reseed, reseed.point, seed, context.now)
-        history = {"restores": (*record.restores, entry)[-LONGEST_HISTORY:]}
+        history = {"restores": (*record.restores, entry)[-MAX_RECOVERY_HISTORY:]}
     # After a rollback, do not keep the other members' volumes.  The undo backup has their data, and
     # their agents may have no room for a second volume.
-    keep_seconds = 0.0 if reseed.living else model.settings.keep_for
+    keep_seconds = 0.0 if reseed.cluster_was_serving else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
     context = with_leftovers(
-        dismiss(context, others, keep=keep_seconds), *after_reseed(model, reseed, context.now)
+        release_tasks_and_volumes(context, others, keep=keep_seconds),
+        *leftovers_after_reseed(model, reseed, context.now),
     )
     return replace_cluster(
         context,
@@ -49,12 +50,14 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     )
 
 
-def _reseed_history_entry(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
+def _reseed_history_entry(
+    model: Model, reseed: Reseed, seed: Member, now: float
+) -> CompletedReseed:
     """Return the entry for `Record.reseeds` that describes this successful reseed."""
     chosen = reseed.chosen
     assert chosen is not None
     revision = committed_revision(chosen.revision, chosen.tail)
-    return Reseeded(
+    return CompletedReseed(
         generation=reseed.generation,
         at=model.unix_time(now),
         why=reseed.why,
@@ -74,10 +77,10 @@ def _reseed_history_entry(model: Model, reseed: Reseed, seed: Member, now: float
 
 def _rollback_history_entry(
     model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
-) -> Restored:
+) -> CompletedRestore:
     """Return the entry for `Record.restores` that describes this successful rollback."""
     assert reseed.chosen is not None
-    return Restored(
+    return CompletedRestore(
         generation=reseed.generation,
         at=model.unix_time(now),
         source=point.name,
@@ -96,4 +99,6 @@ def _rollback_history_entry(
 
 def _former_data_locations(model: Model, seed: Member) -> tuple[str, ...]:
     """Return where each member of the old cluster has its data, starting with the seed."""
-    return left_behind((seed, *(m for m in model.record.members if m.name != seed.name)))
+    return describe_data_locations(
+        (seed, *(m for m in model.record.members if m.name != seed.name))
+    )

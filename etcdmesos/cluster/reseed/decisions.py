@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.backups.survivor import send_survivor
+from etcdmesos.cluster.backups.survivor import queue_survivor_backup
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.queries.addresses import readdressed_names
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
@@ -19,10 +19,10 @@ from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
 from etcdmesos.cluster.reseed.cutover import cut_over
-from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, stop_watching
+from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, reset_quorum_loss_timer
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, ReseedStage
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage, SeedSnapshot
 from etcdmesos.cluster.state.restore import (
     NO_DETAILS,
     RestoreDetails,
@@ -50,7 +50,7 @@ class Begun(Decision):
 
 
 @frozen(kw_only=True)
-class Ordered(Decision):
+class OperatorRequested(Decision):
     """The operator asks to continue the attempt, although unreachable members may still serve."""
 
     why: str
@@ -221,8 +221,8 @@ def record_attempt(context: Context) -> Context:
 
 def record_operator_request(context: Context) -> Context:
     """Record that the operator has requested the attempt that is in progress."""
-    request = event_of(context, Ordered)
-    if request.member and not _current_reseed(context).living:
+    request = event_of(context, OperatorRequested)
+    if request.member and not _current_reseed(context).cluster_was_serving:
         # The operator wants that member's own data.
         context = context.update_reseed(point=None, survivor_revision=0)
     return context.update_reseed(
@@ -300,7 +300,7 @@ def choose_seed(context: Context) -> Context:
     best = event.candidate
     snapshot = event.candidate.snapshot
     assert snapshot is not None
-    chosen = Chosen(
+    chosen = SeedSnapshot(
         sha256=snapshot.sha256,
         revision=snapshot.revision,
         commit_index=best.position.commit_index,
@@ -312,7 +312,9 @@ def choose_seed(context: Context) -> Context:
     report = report_of(model, best.member)
     # A backup must have only committed writes, as the change log may continue it.
     if _current_reseed(context).point is None and chosen.tail is None:
-        context = send_survivor(context, best.member, snapshot, report.term if report else 0)
+        context = queue_survivor_backup(
+            context, best.member, snapshot, report.term if report else 0
+        )
     context = context.update_reseed(seed=best.member.name, proven=event.proven, chosen=chosen)
     return _reset_write_probe(context)
 
@@ -322,7 +324,7 @@ def _record_change_log_result(context: Context, best: Candidate) -> Context:
     model = context.model
     reseed = _current_reseed(context)
     assert best.snapshot is not None
-    if reseed.living:
+    if reseed.cluster_was_serving:
         return context
     if reseed.point is None:
         context = context.update_reseed(survivor_revision=_revision_before_extension(model, best))
@@ -383,14 +385,14 @@ def release_members(context: Context) -> Context:
     """
     why = event_of(context, ReleaseNeeded).why
     point = _current_reseed(context).point
-    if point is not None and _current_reseed(context).living:
+    if point is not None and _current_reseed(context).cluster_was_serving:
         failed_rollback = Rollback(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(rollback=failed_rollback)
     if stopped := held_names(context.model):
         # Probes and writes from before the members were stopped do not show that they serve again.
         context = _reset_write_probe(context)
-        context = context.update(views=without(context.model.views, *stopped))
-    context = _start_new_generation(stop_watching(context))
+        context = context.update(member_views=without(context.model.member_views, *stopped))
+    context = _start_new_generation(reset_quorum_loss_timer(context))
     return context.update_reseed(
         disobedient=(), seed="", chosen=None, why=why, details=NO_DETAILS, undo_pending=False
     )
@@ -425,10 +427,10 @@ def stop_awaiting_release(context: Context) -> Context:
 def reset_failure_timers(context: Context) -> Context:
     """Treat all members as just started, so that none is replaced for having been stopped."""
     views = {
-        name: evolve(view, failing_since=None, probe_at=context.now)
-        for name, view in context.model.views.items()
+        name: evolve(view, failing_since=None, next_probe_at=context.now)
+        for name, view in context.model.member_views.items()
     }
-    return context.update(views=views, apart_since={})
+    return context.update(member_views=views, disconnected_since={})
 
 
 def _current_reseed(context: Context) -> Reseed:
@@ -445,7 +447,7 @@ def _start_new_generation(context: Context) -> Context:
 
 def _reset_write_probe(context: Context) -> Context:
     """Forget the last test write: a write from before etcd stopped does not show that it serves."""
-    return context.update(progress=ProgressView())
+    return context.update(write_probe=ProgressView())
 
 
 def is_rollback(context: Context) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.changes import SEGMENT
+from etcdmesos.backups.changes import SEGMENT_SUFFIX
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import Source
@@ -24,7 +24,7 @@ from etcdmesos.cluster.reseed.decisions import (
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
-from etcdmesos.cluster.snapshot_download import awaits_answer, room
+from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
@@ -36,7 +36,7 @@ from etcdmesos.statemachine.context import event_of
 def _in_stage(model: Model, stage: ReseedStage) -> bool:
     """Return whether this scheduler is in charge, and a reseed is in `stage`."""
     reseed = model.record.reseed
-    return model.in_charge and reseed is not None and reseed.stage is stage
+    return model.may_change_record and reseed is not None and reseed.stage is stage
 
 
 def _best_candidate(model: Model) -> Candidate | None:
@@ -51,7 +51,7 @@ def is_reading_newer_copy(model: Model) -> bool:
     """Return whether a copy that is known to be newer is being read, and has not failed yet."""
     search = change_log.last_search(model)
     if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
-        return change_log.last_revision(model) > search.found.last
+        return change_log.last_revision(model) > search.continuation.last
     return bool(model.under_way(c.CheckBackup)) and model.unread_backup is None
 
 
@@ -61,7 +61,7 @@ def retry_failed_reads(context: Context) -> Context:
     search = change_log.failed_search(context.model)
     if model.unread_backup is not None:
         context = _request_backup_check(context, model.unread_backup.source)
-    return context if search is None else _search_backup_target(context, search.found.after)
+    return context if search is None else _search_backup_target(context, search.continuation.after)
 
 
 # The change log
@@ -97,7 +97,7 @@ def _search_backup_target(context: Context, after: int) -> Context:
     )
 
 
-def take_changes_found(context: Context) -> Context:
+def handle_changes_found(context: Context) -> Context:
     """Remember how far the change log extends the best candidate.
 
     A result that arrives while a snapshot is being extended is dropped.  The search is repeated
@@ -113,11 +113,11 @@ def take_changes_found(context: Context) -> Context:
         return context
     assert record.reseed is not None
     attempt = record.epoch, record.reseed.generation
-    search = LogSearch(attempt=attempt, member=best.member.name, found=event.found)
+    search = LogSearch(attempt=attempt, member=best.member.name, continuation=event.found)
     return context.update(log_search=search)
 
 
-def take_search_failure(context: Context, _command: c.Command) -> Context:
+def handle_log_search_failure(context: Context, _command: c.Command) -> Context:
     """Remember why the change log at the backup target could not be read."""
     search = change_log.last_search(context.model) or change_log.failed_search(context.model)
     if search is None:
@@ -129,26 +129,29 @@ def publish_changes(context: Context) -> Context:
     """Request the URL from which the candidate downloads the revisions that it lacks."""
     model = context.model
     search = change_log.last_search(context.model)
-    if search is None or model.restoring.url or model.under_way(c.PublishChanges):
+    if search is None or model.restore_view.url or model.under_way(c.PublishChanges):
         return context
     command = c.PublishChanges(
         cluster_id=model.record.cluster_id,
-        after=search.found.after,
-        last=search.found.last,
+        after=search.continuation.after,
+        last=search.continuation.last,
         suspect_logs=model.record.suspect_logs,
         seconds=copy_timeout(model),
     )
     return context.ask(command)
 
 
-def take_changes_published(context: Context) -> Context:
+def handle_changes_published(context: Context) -> Context:
     """Remember the download URL of the revisions, or revoke it if they are no longer needed."""
     event = event_of(context, e.ChangesPublished)
     model = context.model
     search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
-    if search is None or (search.found.after, search.found.last) != (event.after, event.last):
+    if search is None or (search.continuation.after, search.continuation.last) != (
+        event.after,
+        event.last,
+    ):
         return context.emit(c.UnpublishSnapshot())
-    return context.update(restoring=evolve(model.restoring, url=event.url))
+    return context.update(restore_view=evolve(model.restore_view, url=event.url))
 
 
 # Backups
@@ -171,7 +174,7 @@ def _backup_newer_than_survivors(model: Model) -> Manifest | None:
 def _source_for(model: Model, backup: Manifest) -> Source:
     """Return the source that restores `backup`, plus all of its change log if that is usable."""
     assert model.record.reseed is not None
-    log_enabled = model.settings.change_log
+    log_enabled = model.settings.change_log_interval
     log_usable = change_log.NOT_RESTORED not in model.record.reseed.failures
     return Source(name=backup.name, at=END if log_enabled and log_usable else None)
 
@@ -190,7 +193,7 @@ def _request_backup_check(context: Context, source: Source) -> Context:
     """Ask the adapter to read and verify `source`, unless it is already busy with a backup."""
     model = context.model
     settings = context.model.settings.restore
-    if awaits_answer(model):
+    if backup_command_in_progress(model):
         return context
     check = c.CheckBackup(
         source=source,
@@ -199,7 +202,7 @@ def _request_backup_check(context: Context, source: Source) -> Context:
         suspect_logs=model.record.suspect_logs,
         refused=change_log.damaged_segments(model),
         seconds=settings.check_limit,
-        room=room(model),
+        room=max_snapshot_bytes(model),
     )
     return context.ask(check, every=settings.again_first)
 
@@ -256,7 +259,7 @@ def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Con
     In the second case, the change log is still used up to that segment.
     """
     known_damaged = change_log.damaged_segments(context.model)
-    is_new_segment = event.name.endswith(SEGMENT) and event.name not in known_damaged
+    is_new_segment = event.name.endswith(SEGMENT_SUFFIX) and event.name not in known_damaged
     name = event.name if is_new_segment else event.source.name
     return decide(RESEED, context, CandidateFailed(member=name, why=event.reason))
 

@@ -17,26 +17,28 @@ from etcdmesos.cluster.queries.recovery_attempt import (
 )
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log, gate
-from etcdmesos.cluster.snapshot_download import room
-from etcdmesos.cluster.state.model import Context, Model, OrderSent
+from etcdmesos.cluster.snapshot_download import max_snapshot_bytes
+from etcdmesos.cluster.state.model import Context, Model, SentCommand
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Order
 
 
 def send_executor_commands(context: Context) -> Context:
     """Send each reachable member its command, if that is new or due to be repeated."""
-    view = context.model.reseeding
+    view = context.model.reseed_view
     reachable_tasks = {m.tasks[-1].id for m in reachable_members(context.model)}
-    if not reachable_tasks >= view.sent.keys():
+    if not reachable_tasks >= view.sent_commands.keys():
         # Forget the commands to unreachable members, so that their timeouts restart on return.
         sent = {
-            task_id: entry for task_id, entry in view.sent.items() if task_id in reachable_tasks
+            task_id: entry
+            for task_id, entry in view.sent_commands.items()
+            if task_id in reachable_tasks
         }
-        context = context.update(reseeding=evolve(view, sent=sent))
+        context = context.update(reseed_view=evolve(view, sent_commands=sent))
     for member in reachable_members(context.model):
         command = _command_for(context.model, member, context.now)
         if command is not None:
@@ -46,20 +48,23 @@ def send_executor_commands(context: Context) -> Context:
 
 def _send_if_due(context: Context, member: Member, command: Order) -> Context:
     """Send `command` to the member, unless the same command was sent only a moment ago."""
-    view = context.model.reseeding
+    view = context.model.reseed_view
     task_id = member.tasks[-1].id
-    previous = view.sent.get(task_id)
-    if previous is not None and previous.order == command and context.now < previous.again_at:
-        return context.wake_by(previous.again_at)
+    previous = view.sent_commands.get(task_id)
+    if previous is not None and previous.command == command and context.now < previous.retry_at:
+        return context.wake_by(previous.retry_at)
     first_sent_at = (
-        previous.since if previous is not None and previous.order == command else context.now
+        previous.since if previous is not None and previous.command == command else context.now
     )
     resend_at = context.now + context.model.settings.order_again
-    sent = {**view.sent, task_id: OrderSent(order=command, since=first_sent_at, again_at=resend_at)}
+    sent = {
+        **view.sent_commands,
+        task_id: SentCommand(command=command, since=first_sent_at, retry_at=resend_at),
+    }
     return (
-        context.update(reseeding=evolve(view, sent=sent))
+        context.update(reseed_view=evolve(view, sent_commands=sent))
         .wake_by(resend_at)
-        .emit(message(member, command))
+        .emit(executor_message(member, command))
     )
 
 
@@ -69,7 +74,7 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
     fields = command_fields(model, member)
     assert reseed is not None
     if reseed.stage is ReseedStage.MEASURING:
-        token = model.progress.user_token
+        token = model.write_probe.user_token
         return (
             orders.TakeSnapshot(**fields, user_token=token)
             if needs_snapshot(model, member)
@@ -79,9 +84,9 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
         released = is_released(model, member)
         return None if released else orders.Release(**fields, in_force=model.record.generation)
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
-        if reseed.to_fetch is None:
+        if reseed.backup_to_fetch is None:
             return orders.MeasureCopy(**fields)
-        return fetch_backup_command(model, member, reseed.to_fetch, copy_timeout(model))
+        return fetch_backup_command(model, member, reseed.backup_to_fetch, copy_timeout(model))
     if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
         # Until the download URL exists, repeat the hold, which makes the executor report.
         return _extend_snapshot_command(model, member) or gate.hold_order(model, member, now)
@@ -96,11 +101,11 @@ def fetch_backup_command(
     model: Model, member: Member, point: RestorePoint, seconds: float
 ) -> orders.FetchBackup | None:
     """Return the command to fetch `point` within `seconds`, or None until it has a download URL."""
-    if not model.restoring.url:
+    if not model.restore_view.url:
         return None
     return orders.FetchBackup(
         **command_fields(model, member),
-        url=model.restoring.url,
+        url=model.restore_view.url,
         size=point.size,
         sha256=point.sha256,
         revision=point.revision,
@@ -112,15 +117,15 @@ def fetch_backup_command(
 def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnapshot | None:
     """Return the command to apply the change log, or None until that has a download URL."""
     search = change_log.search_for(model, member)
-    if search is None or not model.restoring.url:
+    if search is None or not model.restore_view.url:
         return None
     return orders.ExtendSnapshot(
         **command_fields(model, member),
-        url=model.restoring.url,
+        url=model.restore_view.url,
         cluster_id=model.record.cluster_id,
-        revision=search.found.last,
-        size=search.found.size,
-        largest=room(model),
+        revision=search.continuation.last,
+        size=search.continuation.size,
+        largest=max_snapshot_bytes(model),
         seconds=copy_timeout(model),
         idle_seconds=model.settings.restore.idle,
     )
@@ -128,11 +133,11 @@ def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnaps
 
 def last_command_is(model: Model, member: Member, kind: type[Order]) -> bool:
     """Return whether the last command to `member` in the current stage has the type `kind`."""
-    sent = model.reseeding.sent.get(member.tasks[-1].id)
-    return sent is not None and isinstance(sent.order, kind)
+    sent = model.reseed_view.sent_commands.get(member.tasks[-1].id)
+    return sent is not None and isinstance(sent.command, kind)
 
 
 def command_timed_out(context: Context, member: Member, timeout: float) -> bool:
     """Return whether the last command to `member` was first sent at least `timeout` seconds ago."""
-    sent = context.model.reseeding.sent.get(member.tasks[-1].id)
+    sent = context.model.reseed_view.sent_commands.get(member.tasks[-1].id)
     return sent is not None and context.now >= sent.since + timeout

@@ -10,7 +10,7 @@ from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gon
 from etcdmesos.cluster.state.model import Context, QuorumWatch
 
 
-def watch(context: Context) -> Context:
+def track_quorum_loss(context: Context) -> Context:
     """Measure how long quorum has been lost without interruption.
 
     The measurement starts again after a gap in observation, for example if this process was
@@ -19,7 +19,7 @@ def watch(context: Context) -> Context:
     model = context.model
     now = context.now
     if not quorum_gone(model, now):
-        return clear_quorum_loss(stop_watching(context))
+        return clear_quorum_loss(reset_quorum_loss_timer(context))
     loss = model.quorum_watch
     if loss is None or now - loss.seen_at > model.settings.watch_gap:
         loss = QuorumWatch(since=now, seen_at=now)
@@ -30,11 +30,13 @@ def watch(context: Context) -> Context:
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
     # Also track since when any member, and since when a majority, has been reachable.
-    since = now if loss.reached_since is None else loss.reached_since
+    since = now if loss.reachable_since is None else loss.reachable_since
     reached_since = since if reachable_members(model) else None
-    since = now if loss.majority_since is None else loss.majority_since
+    since = now if loss.majority_reachable_since is None else loss.majority_reachable_since
     majority_since = since if majority_reachable(model) else None
-    loss = evolve(loss, seen_at=now, reached_since=reached_since, majority_since=majority_since)
+    loss = evolve(
+        loss, seen_at=now, reachable_since=reached_since, majority_reachable_since=majority_since
+    )
     context = context.update(quorum_watch=loss)
     return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
 
@@ -48,6 +50,6 @@ def clear_quorum_loss(context: Context) -> Context:
     return context.update_record(quorum_lost_at=0.0, reseed_failures=0, reseed_setback="")
 
 
-def stop_watching(context: Context) -> Context:
+def reset_quorum_loss_timer(context: Context) -> Context:
     """Discard the measurement of how long quorum has been lost."""
     return context if context.model.quorum_watch is None else context.update(quorum_watch=None)

@@ -11,12 +11,12 @@ from etcdmesos.cluster.safety.acts import DeleteSetAside
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.member_spec import oldest_to_keep
 from etcdmesos.protocol.orders import ExecutorState
 
 
-def plan_retention(context: Context) -> Context:
+def plan_reseed_cleanup(context: Context) -> Context:
     """Periodically ask the executors which files of reseeds they keep, or to delete old ones."""
     model = context.model
     if (
@@ -25,12 +25,12 @@ def plan_retention(context: Context) -> Context:
         or model.quorum_watch
     ):
         return context
-    if context.now < model.ask_kept_at:
-        return context.wake_by(model.ask_kept_at)
+    if context.now < model.check_kept_data_at:
+        return context.wake_by(model.check_kept_data_at)
     next_at = context.now + model.settings.ask_kept_again
     messages = [_cleanup_message(model, member, context.now) for member in reachable_members(model)]
     return (
-        context.update(ask_kept_at=next_at)
+        context.update(check_kept_data_at=next_at)
         .wake_by(next_at)
         .emit(*(command for command in messages if command is not None))
     )
@@ -52,4 +52,4 @@ def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | 
     # that it has become the cluster.  Until then, it keeps all that it needs to undo the seeding.
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
         command = gate.discard_order(model, DeleteSetAside(member, 0), now)
-    return None if command is None else message(member, command)
+    return None if command is None else executor_message(member, command)

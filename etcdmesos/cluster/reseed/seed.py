@@ -41,7 +41,11 @@ def check_seed(
 
     The seed has `timeout` seconds from `since` to start serving.
     """
-    if seed_started(model, seed) and not model.ended(seed) and unverified(model, seed) is None:
+    if (
+        seed_started(model, seed)
+        and not model.has_exited(seed)
+        and seed_verification_blocker(model, seed) is None
+    ):
         return None
     why = _failure_reason(model, seed, timeout if now >= since + timeout else None)
     if not why:
@@ -55,25 +59,25 @@ def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -
 
     `expired_timeout` is the seed's timeout in seconds if that has passed, and otherwise None.
     """
-    if model.ended(seed):
+    if model.has_exited(seed):
         return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
     if why := command_failure(report_of(model, seed), orders.Seed):
         return f"could not be restored: {why}"
     if seed_started(model, seed) and down_reason(model, seed) in (Down.CRASHING, Down.DATA_GONE):
         return f"could not run as the seed member: {model.tasks[seed.tasks[-1].id].cause}"
-    health = model.view(seed.name).latest
+    health = model.member_view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:
         return "exited before it had restored the snapshot"
     if expired_timeout is None:
         return ""
-    return f"did not serve within {expired_timeout:g} s: {unverified(model, seed)}"
+    return f"did not serve within {expired_timeout:g} s: {seed_verification_blocker(model, seed)}"
 
 
-def unverified(model: Model, seed: Member) -> Reason | None:
+def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
     """Return the first check that the seed has not passed yet, or None if it has passed all."""
     health = _new_cluster_health(model, seed)
-    listing = model.membership.listing
-    progress = model.progress
+    listing = model.membership.member_list
+    progress = model.write_probe
     if health is None:
         return Reason(Code.SEED_SILENT)
     if health.learner or health.leader != health.member_id:
@@ -82,7 +86,7 @@ def unverified(model: Model, seed: Member) -> Reason | None:
         return Reason(Code.SEED_LIST_UNKNOWN)
     if [(entry.id, entry.learner) for entry in listing.members] != [(health.member_id, False)]:
         return Reason(Code.SEED_LISTS_OTHERS)
-    seed_committed = progress.made_by == seed.name and progress.made_at is not None
+    seed_committed = progress.committed_via == seed.name and progress.committed_at is not None
     if not seed_committed or progress.failing_since is not None:
         return Reason(Code.SEED_COMMITS_NOTHING, said=progress.failure)
     return None
@@ -93,7 +97,7 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
 
     If the executor has reported the new cluster's ID, the status must have the same one.
     """
-    view = model.view(seed.name)
+    view = model.member_view(seed.name)
     report = report_of(model, seed)
     health = view.latest
     if health is None or view.failing_since is not None:
@@ -116,19 +120,19 @@ def plan_verification(context: Context, seed: Member) -> Context:
 def _request_member_list(context: Context, seed: Member, health: MemberHealth) -> Context:
     """Ask the seed for its member list, unless the new cluster's list is already known."""
     view = context.model.membership
-    if view.listing is not None and view.listing.cluster_id == health.cluster_id:
+    if view.member_list is not None and view.member_list.cluster_id == health.cluster_id:
         return context
-    if context.now < view.ask_at:
-        return context.wake_by(view.ask_at)
+    if context.now < view.next_request_at:
+        return context.wake_by(view.next_request_at)
     return context.ask(ListMembers(client_url=seed.client_url))
 
 
 def _request_test_write(context: Context, seed: Member) -> Context:
     """Ask the seed to commit a write, unless it has done so or a probe is in progress."""
-    progress = context.model.progress
+    progress = context.model.write_probe
     probing = context.model.under_way(ProbeProgress)
-    if probing or (progress.made_by == seed.name and progress.failing_since is None):
+    if probing or (progress.committed_via == seed.name and progress.failing_since is None):
         return context
-    if context.now < progress.probe_at:
-        return context.wake_by(progress.probe_at)
+    if context.now < progress.next_probe_at:
+        return context.wake_by(progress.next_probe_at)
     return context.ask(ProbeProgress(member=seed.name, client_url=seed.client_url))

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
-from etcdmesos.cluster.missing_data import look_if_required
+from etcdmesos.cluster.missing_data import look_for_data_if_awaited
 from etcdmesos.cluster.queries.members import (
     STOPPED,
     all_ended,
@@ -35,7 +35,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     seed_of,
     seed_started,
 )
-from etcdmesos.cluster.queries.revisions import raises_revisions
+from etcdmesos.cluster.queries.revisions import can_bump_revisions
 from etcdmesos.cluster.queries.seed_candidates import candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
@@ -53,7 +53,7 @@ from etcdmesos.cluster.reseed.orders import (
     last_command_is,
     send_executor_commands,
 )
-from etcdmesos.cluster.reseed.quorum_watch import watch
+from etcdmesos.cluster.reseed.quorum_watch import track_quorum_loss
 from etcdmesos.cluster.reseed.seed import SeedFailure, check_seed, plan_verification
 from etcdmesos.cluster.reseed.timeouts import copy_timeout, measure_timeout, seed_timeout
 from etcdmesos.cluster.safety import change_log, gate
@@ -63,14 +63,14 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.snapshot_download import end_loan, publish_snapshot
+from etcdmesos.cluster.snapshot_download import publish_snapshot, revoke_download_url
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_reseed(context: Context) -> Context:
@@ -82,7 +82,9 @@ def plan_reseed(context: Context) -> Context:
     context = _kill_unconfirmed_members(context, reseed)
     decision = _next_decision(context, reseed)
     if isinstance(decision, Decision):
-        return decide(RESEED, context, decision).wake_by(context.now + SOON).check_again()
+        return (
+            decide(RESEED, context, decision).wake_by(context.now + NEXT_STEP_DELAY).check_again()
+        )
     context = context if decision.until is None else context.wake_by(decision.until)
     if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
         context = undo.plan_upload(context, reseed)
@@ -91,7 +93,7 @@ def plan_reseed(context: Context) -> Context:
             context, reseed.point, _stage_deadline(context.model, copy_timeout(context.model))
         )
     if reseed.stage is ReseedStage.HOLDING:
-        context = look_if_required(context, decision.blocker)
+        context = look_for_data_if_awaited(context, decision.blocker)
         context = search_change_log(context)
         context = check_newer_backup(context)
     if reseed.stage is ReseedStage.EXTENDING:
@@ -109,27 +111,27 @@ def _update_stage_timer(context: Context) -> Context:
     now = context.now
     reseed = context.model.record.reseed
     stage = (reseed.generation, reseed.stage) if reseed is not None else None
-    view = model.reseeding
+    view = model.reseed_view
     if view.stage != stage:
-        context = end_loan(context)
+        context = revoke_download_url(context)
         view = ReseedView(stage=stage, since=now)
     elif now - view.seen_at > model.settings.watch_gap:
         view = ReseedView(stage=stage, since=now)
-    context = context.update(reseeding=evolve(view, seen_at=now))
+    context = context.update(reseed_view=evolve(view, seen_at=now))
     return context.wake_by(now + model.settings.watch_gap / 2)
 
 
-def stop_timers(context: Context) -> Context:
+def reset_stage_timers(context: Context) -> Context:
     """Make the stage timers of a reseed or restore restart when the scheduler next plans.
 
     Time in which the scheduler is disconnected must not count towards a stage's timeout.
     """
     model = context.model
-    if model.reseeding.stage is None and model.restoring.stage is None:
+    if model.reseed_view.stage is None and model.restore_view.stage is None:
         return context
     return context.update(
-        reseeding=evolve(model.reseeding, seen_at=-math.inf),
-        restoring=evolve(model.restoring, seen_at=-math.inf),
+        reseed_view=evolve(model.reseed_view, seen_at=-math.inf),
+        restore_view=evolve(model.restore_view, seen_at=-math.inf),
     )
 
 
@@ -167,15 +169,15 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
     if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.AllMembersExited()
     if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
-        if not reseed.living and not quorum_gone(model, context.now):
+        if not reseed.cluster_was_serving and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
         # The operator's request cannot have covered data that turned up afterwards.
-        data_returned = model.turned_up_at >= model.reseeding.since
+        data_returned = model.member_returned_at >= model.reseed_view.since
         if (data_returned or not reseed.by_operator) and _majority_returned(model):
             return d.QuorumReturned(why="enough members have returned to form a quorum")
         if model.settings.artifacts.restorer is None:
             return d.Abandoned(why="this scheduler cannot restore snapshots")
-        if reseed.living and not raises_revisions(model):
+        if reseed.cluster_was_serving and not can_bump_revisions(model):
             return d.Abandoned(why="this scheduler's restore tool cannot bump revisions")
     return _DECIDE_BY_STAGE[reseed.stage](context, reseed)
 
@@ -183,12 +185,12 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
 def _majority_returned(model: Model) -> bool:
     """Return whether a majority is reachable now, but was not when the attempt began."""
     loss = model.quorum_watch
-    return loss is not None and loss.majority_since is None and majority_reachable(model)
+    return loss is not None and loss.majority_reachable_since is None and majority_reachable(model)
 
 
 def _stage_deadline(model: Model, timeout: float) -> float:
     """Return the time at which the current stage will have lasted `timeout` seconds."""
-    return model.reseeding.since + timeout
+    return model.reseed_view.since + timeout
 
 
 def _confirmation_timeout(model: Model) -> float:
@@ -219,7 +221,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.Abandoned(why="no executor confirmed that etcd is stopped")
     if unconfirmed:
         return d.HoldUnconfirmed(members=tuple(member.name for member in unconfirmed))
-    outcome = next_in_hold(model, reseed, context.now)
+    outcome = decide_once_held(model, reseed, context.now)
     if isinstance(outcome, Decision):
         return outcome
     if outcome.until is None and is_reading_newer_copy(model):
@@ -227,7 +229,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     if outcome.until is None and any(is_looking(model, member) for member in model.record.members):
         return NotYet()  # the agent stops a task that does not start
     # A rollback has taken a working cluster out of service, so it does not wait any longer.
-    extra_wait = 0.0 if reseed.living else reseed_timeout(model)
+    extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
     deadline = outcome.until or _stage_deadline(model, timeout + extra_wait)
     # Waiting does not help with these.  The next attempt tries the newer copy again.
     abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
@@ -236,7 +238,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     return d.Abandoned(why=f"no seed member could start: {outcome.reason}")
 
 
-def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
+def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     """Return the next step towards a seed, or what to wait for, once all members are held.
 
     The best candidate becomes the seed.  Before that, its data is copied if it has no snapshot, and
@@ -250,7 +252,7 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
         return Wait(stop_verdict.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stop_verdict.unproven
     if reseed.undo_pending:
-        return undo.choose_source(model, reseed, proven=proven)
+        return undo.choose_undo_source(model, reseed, proven=proven)
     best = next(iter(candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
@@ -288,7 +290,7 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     command_type = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
     deadline = _stage_deadline(model, timeout)
     why = ""
-    if member is None or model.ended(member):
+    if member is None or model.has_exited(member):
         why = "exited while its data was being copied"
     elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
         why = "became unreachable while its data was being copied"
@@ -328,7 +330,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     """
     model = context.model
     member = context.model.record.member(reseed.seed)
-    if member is None or model.ended(member):
+    if member is None or model.has_exited(member):
         return d.CandidateFailed(
             member=reseed.seed, why="exited while its snapshot was being extended"
         )
@@ -340,7 +342,11 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     deadline = _stage_deadline(model, copy_timeout(model))
     if search is None:
         return d.Extended() if idle or context.now >= deadline else NotYet(deadline)
-    if report is not None and report.extended and report.extended.committed >= search.found.last:
+    if (
+        report is not None
+        and report.extended
+        and report.extended.committed >= search.continuation.last
+    ):
         return d.Extended()
     why = command_failure(report, orders.ExtendSnapshot)
     if not why and idle and command_timed_out(context, member, _confirmation_timeout(model)):
@@ -361,7 +367,7 @@ def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
     model = context.model
     seed = seed_of(context.model.record)
     assert seed is not None
-    outcome = check_seed(model, seed, model.reseeding.since, seed_timeout(model), context.now)
+    outcome = check_seed(model, seed, model.reseed_view.since, seed_timeout(model), context.now)
     if isinstance(outcome, SeedFailure):
         return d.SeedFailed(why=outcome.why)
     return outcome or d.SeedVerified()
@@ -396,9 +402,9 @@ _DECIDE_BY_STAGE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | No
 
 def watch_quorum(context: Context) -> Context:
     """Track a loss of quorum, and begin a reseed when the gate allows it."""
-    context = watch(_finish_if_released(context))
-    if context.model.reseeding.stage is not None:
-        context = context.update(reseeding=ReseedView())
+    context = track_quorum_loss(_finish_if_released(context))
+    if context.model.reseed_view.stage is not None:
+        context = context.update(reseed_view=ReseedView())
     model = context.model
     if model.quorum_watch is None or reseed_pending(model):
         return context
@@ -406,17 +412,17 @@ def watch_quorum(context: Context) -> Context:
     if isinstance(verdict, Wait):
         context = retry_failed_reads(context)
         return context if verdict.until is None else context.wake_by(verdict.until)
-    return begin(context, str(verdict.reason), unproven=verdict.unproven)
+    return begin_reseed(context, str(verdict.reason), unproven=verdict.unproven)
 
 
-def begin(
+def begin_reseed(
     context: Context, why: str, *, unproven: bool, by_operator: bool = False, member: str = ""
 ) -> Context:
     """Add a new reseed attempt to the record.  `plan_reseed` carries it out."""
     begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
-    return decide(RESEED, context, begun).wake_by(context.now + SOON).check_again()
+    return decide(RESEED, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
-def overdue(model: Model, seed: Member, now: float) -> bool:
+def seed_exited_or_timed_out(model: Model, seed: Member, now: float) -> bool:
     """Return whether the seed has exited or timed out, so that only the gate still keeps it."""
-    return model.ended(seed) or now >= _stage_deadline(model, seed_timeout(model))
+    return model.has_exited(seed) or now >= _stage_deadline(model, seed_timeout(model))

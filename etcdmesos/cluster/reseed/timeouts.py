@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.recovery_attempt import report_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.protocol.orders import COPIED
+from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
 def measure_timeout(model: Model) -> float:
@@ -26,8 +26,8 @@ def seed_timeout(model: Model) -> float:
 def _extra_seconds_for_size(model: Model) -> float:
     """Return the extra seconds to allow for the size of the backup or the database."""
     reseed = model.record.reseed
-    if reseed is not None and reseed.to_fetch is not None:
-        return reseed.to_fetch.size / model.settings.restore.slowest
+    if reseed is not None and reseed.backup_to_fetch is not None:
+        return reseed.backup_to_fetch.size / model.settings.restore.slowest
     reports = [report_of(model, member) for member in model.record.members]
     snapshot_sizes = [report.snapshot.size for report in reports if report and report.snapshot]
-    return max(copy_seconds(model), max(snapshot_sizes, default=0) // COPIED)
+    return max(copy_seconds(model), max(snapshot_sizes, default=0) // COPY_BYTES_PER_SECOND)

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from etcdmesos.backups.history import reach
-from etcdmesos.cluster.backups.survivor import send_undo
+from etcdmesos.backups.history import last_reachable_revision
+from etcdmesos.cluster.backups.survivor import start_undo_backup
 from etcdmesos.cluster.decisions import Decision, NotYet
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import reachable_members
@@ -29,7 +29,7 @@ from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
 
-def choose_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
+def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
     """Choose the member that provides the undo, once all reachable members are held."""
     held = candidates(model)
     if model.settings.backups is None:
@@ -65,7 +65,7 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
             )
             return d.UndoSaved(backup=backup, warning=warning)
         if model.settings.backups is not None:
-            timeout += 2 * model.settings.backups.limit_of(
+            timeout += 2 * model.settings.backups.timeout_for_size(
                 source.snapshot.size
             )  # upload and verify
     elif failure := command_failure(report_of(model, member), MeasureCopy):
@@ -73,9 +73,9 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.CandidateFailed(
             member=_copy_failure_key(member.name), why=f"cannot be copied: {failure}"
         )
-    if failure := model.reseeding.upload_failure:
+    if failure := model.reseed_view.upload_failure:
         return d.CandidateFailed(member=member.name, why=f"could not upload its data: {failure}")
-    if context.now < (deadline := model.reseeding.since + timeout):
+    if context.now < (deadline := model.reseed_view.since + timeout):
         return NotYet(deadline)
     return d.CandidateFailed(member=member.name, why=f"did not save its data within {timeout:g} s")
 
@@ -89,7 +89,7 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
     snapshot = source.snapshot
     committed = snapshot.committed == snapshot.revision or _log_is_committed(context.model, source)
     term = source.position.last_term
-    return send_undo(context, source.member, snapshot, term, committed=committed)
+    return start_undo_backup(context, source.member, snapshot, term, committed=committed)
 
 
 def _log_is_committed(model: Model, source: Candidate) -> bool:
@@ -133,14 +133,15 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
     backups = copies.installation(model).by_name
     undo_backup = backups.get(reseed.before)
     # Without a change log, equal revisions prove too little: a change of users has no revision.
-    log_trusted = model.settings.change_log and not model.record.suspect_logs
+    log_trusted = model.settings.change_log_interval and not model.record.suspect_logs
     if (
         undo_backup
         and log_trusted
-        and reach(copies.stored_log(model), undo_backup.revision) >= snapshot.revision
+        and last_reachable_revision(copies.stored_log(model), undo_backup.revision)
+        >= snapshot.revision
     ):
         return undo_backup.name
-    return model.reseeding.uploaded
+    return model.reseed_view.uploaded_undo
 
 
 def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:

@@ -5,20 +5,20 @@ from __future__ import annotations
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE
-from etcdmesos.cluster.restore.permission import failure_of
+from etcdmesos.cluster.restore.permission import describe_damage
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestorePoint
 
 
-def chosen(context: Context, restore: Restore, point: RestorePoint) -> Context:
+def accept_backup(context: Context, restore: Restore, point: RestorePoint) -> Context:
     """Choose the backup `point`, which has passed verification, for the restore."""
     return decide(RESTORE, context.update_record(restore=restore), d.BackupChosen(point=point))
 
 
 def reject_backup(context: Context, damage: e.BackupDamaged) -> Context:
     """Decide what follows when the backup or a segment is permanently damaged, or none exists."""
-    why = failure_of(damage)
+    why = describe_damage(damage)
     if not damage.name:
         return decide(RESTORE, context, d.BackupMissing(why=why))
     refused = d.BackupRefused(name=damage.name, reason=damage.reason, why=why)

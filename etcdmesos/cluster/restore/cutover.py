@@ -5,33 +5,35 @@ This module sends no commands itself.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.cutover import left_behind, replace_cluster
-from etcdmesos.cluster.leftovers.choice import after_restore
+from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster
+from etcdmesos.cluster.leftovers.choice import leftovers_after_restore
 from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
+from etcdmesos.cluster.state.record import MAX_RECOVERY_HISTORY, Member
 from etcdmesos.cluster.state.restore import (
     CLOSED,
     NOT_CLOSED,
+    CompletedRestore,
     Restore,
-    Restored,
     RestoreDetails,
     RestorePoint,
     RestoreView,
 )
-from etcdmesos.cluster.volumes import leave_volumes
+from etcdmesos.cluster.volumes import retire_volumes
 
 
 def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
     """Make the verified `seed` the cluster.  The other members later join it as learners."""
     record = context.model.record
-    view = context.model.view(seed.name)
+    view = context.model.member_view(seed.name)
     assert view.latest is not None
     assert restore.point is not None
-    history = (*record.restores, _history_entry(context, restore, seed))[-LONGEST_HISTORY:]
-    context = with_leftovers(context, *after_restore(context.model, restore.point, context.now))
+    history = (*record.restores, _history_entry(context, restore, seed))[-MAX_RECOVERY_HISTORY:]
+    context = with_leftovers(
+        context, *leftovers_after_restore(context.model, restore.point, context.now)
+    )
     return replace_cluster(
-        leave_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
+        retire_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
         seed,
         restore.generation,
         served=True,
@@ -41,15 +43,15 @@ def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
         restore=None,
         lost_members=(),
         restores=history,
-    ).update(restoring=RestoreView(), bootstrap=BootstrapView())
+    ).update(restore_view=RestoreView(), bootstrap=BootstrapView())
 
 
-def _history_entry(context: Context, restore: Restore, seed: Member) -> Restored:
+def _history_entry(context: Context, restore: Restore, seed: Member) -> CompletedRestore:
     """Return the entry for `Record.restores` that describes this successful restore."""
     record = context.model.record
     point = restore.point
     assert point is not None
-    return Restored(
+    return CompletedRestore(
         generation=restore.generation,
         at=context.model.unix_time(context.now),
         source=point.name,
@@ -61,7 +63,7 @@ def _history_entry(context: Context, restore: Restore, seed: Member) -> Restored
         details=RestoreDetails.of(point, restore.refused),
         by_operator=restore.by_operator,
         member=seed.name,
-        past=left_behind(record.lost_members),
+        past=describe_data_locations(record.lost_members),
         former=_former_cluster_state(context.model, point),
         unacknowledged=record.served and not restore.by_operator,
     )
@@ -77,4 +79,4 @@ def _former_cluster_state(model: Model, point: RestorePoint) -> str:
         return ""
     if point.closed:
         return CLOSED
-    return NOT_CLOSED if model.settings.change_log else ""
+    return NOT_CLOSED if model.settings.change_log_interval else ""

@@ -10,20 +10,23 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import Decision, Machine, decide
-from etcdmesos.cluster.member_steps import advance
-from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
+from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.bootstrap import (
+    back_off_from_failed_agents,
+    launch_members_together,
+)
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
 from etcdmesos.cluster.restore.cutover import cut_over
-from etcdmesos.cluster.state.elections import Terms
+from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import (
     Context,
     Model,
     ProgressView,
-    ended_on_record,
+    saved_final_statuses,
     without,
 )
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Member, Origin
 from etcdmesos.cluster.state.restore import (
     Restore,
@@ -31,8 +34,8 @@ from etcdmesos.cluster.state.restore import (
     RestoreStage,
     RestoreView,
 )
-from etcdmesos.cluster.volumes import leave_volumes
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
 
@@ -98,7 +101,7 @@ class DataSearchNeeded(Decision):
 class PlacementFound(Decision):
     """An agent has offered enough resources for the member."""
 
-    places: tuple[Place, ...]
+    places: tuple[Placement, ...]
 
 
 @frozen(kw_only=True)
@@ -173,7 +176,7 @@ def _members_with_task_exits(model: Model) -> tuple[Member, ...]:
     for member in record.members:
         for task in member.tasks:
             if model.known_dead(task.id):
-                record = record.with_end(task.id, model.tasks[task.id].state.value)
+                record = record.with_task_exit(task.id, model.tasks[task.id].state.value)
     return record.members
 
 
@@ -198,8 +201,8 @@ def revert_restore(context: Context) -> Context:
     context = context.update_record(
         restore=None, members=context.model.record.lost_members, lost_members=()
     )
-    tasks = {**ended_on_record(context.model.record), **context.model.tasks}
-    return context.update(tasks=tasks, restoring=RestoreView())
+    tasks = {**saved_final_statuses(context.model.record), **context.model.tasks}
+    return context.update(tasks=tasks, restore_view=RestoreView())
 
 
 def defer_restore(context: Context) -> Context:
@@ -212,8 +215,8 @@ def launch_member(context: Context) -> Context:
     places = event_of(context, PlacementFound).places
     model = context.model
     generation = model.record.next_generation
-    return launch_gang(
-        context.update(progress=ProgressView()),
+    return launch_members_together(
+        context.update(write_probe=ProgressView()),
         places,
         generation,
         restore=evolve(_current_restore(context), generation=generation),
@@ -227,8 +230,8 @@ def make_seed_the_cluster(context: Context) -> Context:
 
 def begin_member_removal(context: Context) -> Context:
     """Record that the failed member is being removed.  `tasks/stopping.py` then kills its task."""
-    members = tuple(advance(m, "removal_begun") for m in context.model.record.members)
-    agent_failures = back_off_from_failed(context.model, context.now)
+    members = tuple(advance_member(m, "removal_begun") for m in context.model.record.members)
+    agent_failures = back_off_from_failed_agents(context.model, context.now)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
     return context.update_restore(failure=event_of(context, MemberFailed).why)
 
@@ -236,9 +239,11 @@ def begin_member_removal(context: Context) -> Context:
 def forget_member(context: Context) -> Context:
     """Remove the failed member from the record.  If its task returns, it is killed."""
     task_ids = [task.id for member in context.model.record.members for task in member.tasks]
-    context = leave_volumes(context, context.model.record.members, disposable=True)
+    context = retire_volumes(context, context.model.record.members, disposable=True)
     return context.update_record(members=()).update(
-        kills=without(context.model.kills, *task_ids), views={}, terms=Terms()
+        pending_kills=without(context.model.pending_kills, *task_ids),
+        member_views={},
+        terms=TermHistory(),
     )
 
 
@@ -251,10 +256,12 @@ def count_failed_attempt(context: Context) -> Context:
 def schedule_retry(context: Context) -> Context:
     """Forget the chosen backup, and choose again after a delay that doubles with each attempt."""
     settings = context.model.settings.restore
-    delay = doubling(settings.again_first, settings.again_most, _current_restore(context).attempts)
-    view = evolve(context.model.restoring, again_at=context.now + delay)
+    delay = exponential_backoff(
+        settings.again_first, settings.again_most, _current_restore(context).attempts
+    )
+    view = evolve(context.model.restore_view, retry_at=context.now + delay)
     return (
-        context.update(restoring=view)
+        context.update(restore_view=view)
         .update_restore(point=None, bump=0)
         .wake_by(context.now + delay)
     )

@@ -14,7 +14,11 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import rollback
-from etcdmesos.cluster.restore.backup_choice import chosen, handle_check_failure, reject_backup
+from etcdmesos.cluster.restore.backup_choice import (
+    accept_backup,
+    handle_check_failure,
+    reject_backup,
+)
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -27,17 +31,17 @@ from etcdmesos.statemachine.context import event_of
 def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
     """Return the restore if it is in `stage` and this scheduler is in charge, or else None."""
     restore = context.model.record.restore
-    in_charge = context.model.in_charge
+    in_charge = context.model.may_change_record
     return restore if in_charge and restore is not None and restore.stage is stage else None
 
 
 def _rollback_awaits_check(context: Context, source: Source) -> bool:
     """Return whether a requested rollback is waiting for the check of `source`."""
-    request = context.model.restore_prepared()
+    request = context.model.pending_rollback()
     return request is not None and request.point is None and request.source == source
 
 
-def take_checked(context: Context) -> Context:
+def handle_backup_checked(context: Context) -> Context:
     """Pass a verified backup to the rollback, reseed or restore that is waiting for it."""
     event = event_of(context, e.BackupChecked)
     context = context.update(unread_backup=None)
@@ -48,10 +52,10 @@ def take_checked(context: Context) -> Context:
     restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
-    return chosen(context, restore, event.point)
+    return accept_backup(context, restore, event.point)
 
 
-def take_damaged(context: Context) -> Context:
+def handle_backup_damaged(context: Context) -> Context:
     """Report a damaged or missing backup to the rollback, reseed or restore that waits for it."""
     event = event_of(context, e.BackupDamaged)
     context = context.update(unread_backup=None)
@@ -65,7 +69,7 @@ def take_damaged(context: Context) -> Context:
     return reject_backup(context, event)
 
 
-def take_published(context: Context) -> Context:
+def handle_snapshot_published(context: Context) -> Context:
     """Remember the snapshot's download URL, or revoke it if no member needs that snapshot now.
 
     A snapshot that is made from a data directory differs each time, so the restore point in the
@@ -75,8 +79,10 @@ def take_published(context: Context) -> Context:
     point = _point_to_fetch(context)
     if point is None or point.name != event.point.name:
         return context.emit(c.UnpublishSnapshot())
-    view = evolve(context.model.restoring, url=event.url, order_at=context.now, failure="")
-    context = context.update(restoring=view)
+    view = evolve(
+        context.model.restore_view, url=event.url, send_command_at=context.now, failure=""
+    )
+    context = context.update(restore_view=view)
     if point == event.point:
         return context
     if context.model.record.reseed is not None:
@@ -90,11 +96,11 @@ def _point_to_fetch(context: Context) -> RestorePoint | None:
     restore = _restore_in_stage(context, RestoreStage.FETCHING)
     if reseed is None:
         return restore.point if restore is not None else None
-    is_fetching = context.model.in_charge and reseed.stage is ReseedStage.COPYING
-    return reseed.to_fetch if is_fetching else None
+    is_fetching = context.model.may_change_record and reseed.stage is ReseedStage.COPYING
+    return reseed.backup_to_fetch if is_fetching else None
 
 
-def take_restore_outcome(context: Context, command: c.Command) -> Context:
+def handle_restore_command_failure(context: Context, command: c.Command) -> Context:
     """Handle the failure of a command to check or publish a backup."""
     reason = getattr(context.event, "reason", "")
     error_type = getattr(context.event, "error_type", Exception)
@@ -113,6 +119,6 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
         return newer.handle_newer_backup_unreadable(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
         delay = context.model.settings.restore.again_first
-        view = evolve(context.model.restoring, again_at=context.now + delay, failure=reason)
-        return newer.drop_unpublishable_backup(context.update(restoring=view))
+        view = evolve(context.model.restore_view, retry_at=context.now + delay, failure=reason)
+        return newer.drop_unpublishable_backup(context.update(restore_view=view))
     return context

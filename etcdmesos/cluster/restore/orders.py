@@ -13,7 +13,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
-from etcdmesos.cluster.tasks.messages import message
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import Order
 
 
@@ -33,15 +33,17 @@ def send_executor_command(
     context: Context, member: Member, restore: Restore, deadline: float
 ) -> Context:
     """Send or repeat the member's command when that is due.  It must be done by `deadline`."""
-    view = context.model.restoring
+    view = context.model.restore_view
     command = _command_for(context, member, restore, deadline)
     if command is None:
         return context
-    if context.now < view.order_at:
-        return context.wake_by(view.order_at)
+    if context.now < view.send_command_at:
+        return context.wake_by(view.send_command_at)
     resend_at = context.now + context.model.settings.order_again
-    updated = context.update(restoring=evolve(view, order_at=resend_at)).wake_by(resend_at)
-    return updated.emit(message(member, command))
+    updated = context.update(restore_view=evolve(view, send_command_at=resend_at)).wake_by(
+        resend_at
+    )
+    return updated.emit(executor_message(member, command))
 
 
 def _command_for(

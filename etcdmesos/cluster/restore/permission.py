@@ -11,12 +11,12 @@ from shlex import join
 
 from attrs import evolve
 
-from etcdmesos.backups.history import described
+from etcdmesos.backups.history import describe_windows
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
-from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source, redact_source
+from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.survey import unlisted_logs
 from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
@@ -31,7 +31,7 @@ _OLDER_BACKUP_ADVICE = "; to restore an older one, name it, or run etcd-mesos-ct
 """This advice is appended to the message about a damaged backup."""
 
 
-def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
+def describe_damage(damage: BackupDamaged, *, living: bool = False) -> str:
     """Return a message that says what is damaged or missing, and what can be restored instead.
 
     With `living`, the suggested command restores over a running cluster.
@@ -47,7 +47,7 @@ def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
     return f"{problem}; to restore that moment, run: etcd-mesos-ctl restore {arguments}"
 
 
-def source_of(model: Model, text: str) -> Source:
+def parse_backup_source(model: Model, text: str) -> Source:
     """Parse the backup source that the operator gave as `text`.  Raises BadUsage."""
     backups = model.settings.backups
     target = backups.target if backups is not None else ""
@@ -55,7 +55,7 @@ def source_of(model: Model, text: str) -> Source:
     try:
         return Source.parse(text, target, model.settings.cluster_name, other_s3=other_s3)
     except BadUsage as error:
-        raise BadUsage(f"{shown(text)} {error}") from None
+        raise BadUsage(f"{redact_source(text)} {error}") from None
 
 
 def required_origin(model: Model, source: Source) -> str:
@@ -89,7 +89,7 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         origin=required_origin(model, source),
         owner=model.record.framework_name,
         with_log=False,
-        living=living,
+        into_running_cluster=living,
     )
     repository = RepositoryView(catalogue)
     origins = {line.origin for line in repository.timelines if line.may_belong_to(request.owner)}
@@ -105,7 +105,7 @@ def source_blocker(model: Model, source: Source) -> Reason | None:
     """
     try:
         backup = known_backup(model, source)
-    except (NoSuchBackup, Unsound):
+    except (NoSuchBackup, DamagedBackup):
         return None
     if backup is None or source.at is not None:
         return None
@@ -119,7 +119,7 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     """
     moment = source.at
     follower = model.follower
-    windows = restorable(model)
+    windows = restorable_windows(model)
     if moment is None or not source.own or not windows or unlisted_logs(model):
         return None
     catalogue = model.backups.catalogue
@@ -140,7 +140,9 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
         ends = [windows[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
         end = max(*ends, model.unix_time(now)) + _CLOCK_SKEW_SECONDS if live else max(ends)
         possible = not moment.time or min(w.since for w in windows) <= moment.time <= end
-    return None if possible else refusal(f"{moment} cannot be restored: {described(windows)}")
+    return (
+        None if possible else refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
+    )
 
 
 _CLOCK_SKEW_SECONDS = 5.0

@@ -20,15 +20,15 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import expected_backup, failure_of, required_origin
+from etcdmesos.cluster.restore.permission import describe_damage, expected_backup, required_origin
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
-from etcdmesos.cluster.snapshot_download import awaits_answer, room
+from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint, Rollback
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def external_members_blocker(model: Model) -> Reason | None:
@@ -41,10 +41,10 @@ def external_members_blocker(model: Model) -> Reason | None:
     )
 
 
-def begin(context: Context, source: Source, *, older: bool) -> Context:
+def begin_rollback(context: Context, source: Source, *, older: bool) -> Context:
     """Start preparing a rollback to `source`.  `plan_rollback` carries it out."""
-    request = Rollback(source=source, older=older, since=context.now, seen_at=context.now)
-    return context.update(rollback=request).wake_by(context.now + SOON)
+    request = Rollback(source=source, allow_older=older, since=context.now, seen_at=context.now)
+    return context.update(rollback=request).wake_by(context.now + NEXT_STEP_DELAY)
 
 
 def abandon_rollback(context: Context, why: str) -> Context:
@@ -58,7 +58,7 @@ def plan_rollback(context: Context) -> Context:
     """Take the next step of a rollback: check its backup, take the undo backup, or stop etcd."""
     model = context.model
     now = context.now
-    request = model.restore_prepared()
+    request = model.pending_rollback()
     if request is None:
         return context
     if model.quorum_watch is not None or now - request.seen_at > model.settings.watch_gap:
@@ -76,22 +76,26 @@ def plan_rollback(context: Context) -> Context:
     if blocker.code is not Code.BACKING_UP_FIRST:
         # This blocker may last long.  Take a new undo backup afterwards, because that should have
         # all writes until the members are stopped.
-        return context.update(rollback=evolve(request, saving_since=None))
-    if request.saving_since is None:
+        return context.update(rollback=evolve(request, undo_requested_at=None))
+    if request.undo_requested_at is None:
         return _request_undo_backup(context, request)
-    if model.backups.failed > request.failed_before:
+    if model.backups.failed_count > request.failed_backups_before:
         return abandon_rollback(context, f"the undo backup failed: {model.backups.failure}")
     return context
 
 
 def _request_backup_check(context: Context, request: Rollback) -> Context:
     """Ask the adapter to verify the rollback's backup, unless it is already busy with a backup."""
-    if awaits_answer(context.model):
+    if backup_command_in_progress(context.model):
         return context
-    return context.ask(backup_check(context.model, request.source, tuple(request.refused)))
+    return context.ask(
+        rollback_check_command(context.model, request.source, tuple(request.refused))
+    )
 
 
-def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) -> CheckBackup:
+def rollback_check_command(
+    model: Model, source: Source, refused: tuple[str, ...] = ()
+) -> CheckBackup:
     """Return the command that finds and verifies `source` for a restore over a running cluster."""
     return CheckBackup(
         source=source,
@@ -101,7 +105,7 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
         refused=refused,
         suspect_logs=model.record.suspect_logs,
         seconds=model.settings.restore.check_limit,
-        room=room(model),
+        room=max_snapshot_bytes(model),
         trial=Trial.REQUIRED,
         with_log=source.at is not None,
         living=True,
@@ -111,8 +115,10 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
 def _request_undo_backup(context: Context, request: Rollback) -> Context:
     """Request a backup of the cluster's current data.  `plan_backups` takes it."""
     view = context.model.backups
-    request = evolve(request, saving_since=context.now, failed_before=view.failed)
-    return context.update(rollback=request, backups=evolve(view, asked=True))
+    request = evolve(
+        request, undo_requested_at=context.now, failed_backups_before=view.failed_count
+    )
+    return context.update(rollback=request, backups=evolve(view, requested=True))
 
 
 def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
@@ -128,7 +134,7 @@ def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
         details=RestoreDetails.of(point, request.refused if request is not None else {}),
     )
     context = decide(RESEED, context.update(rollback=None), begun)
-    return context.wake_by(context.now + SOON).check_again()
+    return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 # Results of the backup's check
@@ -136,7 +142,7 @@ def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
 
 def handle_rollback_backup_checked(context: Context, point: RestorePoint) -> Context:
     """Accept the verified backup, or abandon the rollback if the members cannot run it."""
-    request = context.model.restore_prepared()
+    request = context.model.pending_rollback()
     assert request is not None
     model = context.model
     blocker = backup_blocker(model, point.name, point.size, point.etcd_version)
@@ -168,11 +174,11 @@ def _current_members_blocker(model: Model, point: RestorePoint) -> str:
 
 def handle_rollback_backup_damaged(context: Context, damage: BackupDamaged) -> Context:
     """Skip the damaged backup if an older one is allowed, or else abandon the rollback."""
-    request = context.model.restore_prepared()
+    request = context.model.pending_rollback()
     assert request is not None
-    if damage.name and request.source.newest and request.older:
+    if damage.name and request.source.newest and request.allow_older:
         refused = {**request.refused, damage.name: damage.reason}
         return context.update(rollback=evolve(request, refused=refused))
-    failure = failure_of(damage, living=True)
+    failure = describe_damage(damage, living=True)
     skipped = "; ".join(f"{name} {reason}" for name, reason in request.refused.items())
     return abandon_rollback(context, f"{failure}; skipped: {skipped}" if skipped else failure)

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
-from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
+from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import next_restart
-from etcdmesos.cluster.placement.offered import places_for, usable
+from etcdmesos.cluster.placement.offered import places_for, usable_offers
 from etcdmesos.cluster.queries.kept_data import blocking_placement, returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
@@ -30,14 +30,19 @@ from etcdmesos.cluster.restore.permission import (
     required_origin,
 )
 from etcdmesos.cluster.safety.origin import blocking_timelines, unchecked_flag_blocker
-from etcdmesos.cluster.snapshot_download import awaits_answer, end_loan, publish_snapshot, room
+from etcdmesos.cluster.snapshot_download import (
+    backup_command_in_progress,
+    max_snapshot_bytes,
+    publish_snapshot,
+    revoke_download_url,
+)
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Origin
 from etcdmesos.cluster.state.restore import Restore, RestoreStage, RestoreView
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_restore(context: Context) -> Context:
@@ -64,9 +69,9 @@ def plan_restore(context: Context) -> Context:
         context = context if decision.until is None else context.wake_by(decision.until)
         return _send_stage_commands(context, restore)
     context = decide(RESTORE, context, decision)
-    if isinstance(decision, d.MemberFailed) and nobody_vouched_for(context.model):
+    if isinstance(decision, d.MemberFailed) and all_tasks_dead_or_unreachable(context.model):
         context = decide(RESTORE, context, d.MemberGone(why=decision.why))
-    return context.wake_by(context.now + SOON).check_again()
+    return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 _STAGES_BEFORE_LAUNCH = (RestoreStage.CHOOSING, RestoreStage.LAUNCHING)
@@ -83,7 +88,7 @@ def _data_returned(context: Context) -> bool:
     restore = context.model.record.restore
     if restore is None or restore.by_operator or restore.stage not in _STAGES_BEFORE_LAUNCH:
         return False
-    if model.record.served and model.strays():
+    if model.record.served and model.stray_tasks():
         return True  # the gate finds out what they hold
     model_without_restore = evolve(d.revert_restore(context).model, phase="lost")
     restart = next_restart(model_without_restore, context.now)
@@ -100,12 +105,12 @@ def _update_stage_timer(context: Context) -> Context:
     now = context.now
     restore = context.model.record.restore
     stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
-    view = model.restoring
+    view = model.restore_view
     if view.stage != stage or now - view.seen_at > model.settings.watch_gap:
         # Keep the pause before the next attempt.
-        context = end_loan(context)
-        view = RestoreView(stage=stage, since=now, again_at=view.again_at)
-    context = context.update(restoring=evolve(view, seen_at=now))
+        context = revoke_download_url(context)
+        view = RestoreView(stage=stage, since=now, retry_at=view.retry_at)
+    context = context.update(restore_view=evolve(view, seen_at=now))
     return context.wake_by(now + model.settings.watch_gap / 2)
 
 
@@ -117,8 +122,8 @@ def _decide_in_choosing(context: Context, _: Restore) -> Decision | NotYet:
 
     This never returns a decision: `backup_choice.py` makes that when the result arrives.
     """
-    busy = awaits_answer(context.model)
-    retry_at = context.model.restoring.again_at
+    busy = backup_command_in_progress(context.model)
+    retry_at = context.model.restore_view.retry_at
     return NotYet() if busy or context.now >= retry_at else NotYet(retry_at)
 
 
@@ -128,13 +133,13 @@ def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYe
     now = context.now
     # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
     reconciled_at = (
-        model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
+        model.mesos.subscribed_at + model.settings.reconcile_first if model.record.served else 0.0
     )
-    launch_at = max(model.restoring.again_at, reconciled_at)
+    launch_at = max(model.restore_view.retry_at, reconciled_at)
     if now < launch_at:
         return NotYet(launch_at)
     blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
-    places = () if blocker else places_for(model, usable(model, now), 1, now)
+    places = () if blocker else places_for(model, usable_offers(model, now), 1, now)
     return (
         d.PlacementFound(places=places)
         if places
@@ -151,7 +156,7 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     if not any(member.name in blocking for member in model.record.lost_members):
         return NotYet()
     # By then Mesos has offered again what was declined before.
-    full_at = max(model.restoring.since, model.restoring.again_at) + 2 * model.settings.refuse
+    full_at = max(model.restore_view.since, model.restore_view.retry_at) + 2 * model.settings.refuse
     if now < full_at:
         return NotYet(full_at)
     if returned_data(model, now):
@@ -163,7 +168,7 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
     """Wait until the member has fetched the snapshot, or decide that it has failed."""
     model = context.model
     member = context.model.record.members[0]
-    if model.ended(member):
+    if model.has_exited(member):
         return d.MemberFailed(why=_describe_exit(model, member))
     if why := command_failure(report_of(model, member), orders.FetchBackup):
         return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
@@ -171,14 +176,14 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
         return d.Fetched()
     if member not in reachable_members(model):
         start_timeout = model.settings.bootstrap_limit
-        start_deadline = model.restoring.since + start_timeout
+        start_deadline = model.restore_view.since + start_timeout
         if context.now < start_deadline:
             return NotYet(start_deadline)
         return d.MemberFailed(why=f"{member.name} did not start within {start_timeout:g} s")
     deadline = _stage_deadline(model, restore)
     if context.now < deadline:
         return NotYet(deadline)
-    detail = f": {model.restoring.failure}" if model.restoring.failure else ""
+    detail = f": {model.restore_view.failure}" if model.restore_view.failure else ""
     return d.MemberFailed(why=f"{member.name} did not fetch the backup in time{detail}")
 
 
@@ -187,7 +192,7 @@ def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
     model = context.model
     seed = context.model.record.members[0]
     outcome = check_seed(
-        model, seed, model.restoring.since, _stage_timeout(model, restore), context.now
+        model, seed, model.restore_view.since, _stage_timeout(model, restore), context.now
     )
     if isinstance(outcome, SeedFailure):
         return d.MemberFailed(why=f"{seed.name} on {seed.hostname} {outcome.why}")
@@ -196,7 +201,11 @@ def _decide_in_seeding(context: Context, restore: Restore) -> Decision | NotYet:
 
 def _decide_in_ending(context: Context, restore: Restore) -> Decision | NotYet:
     """Wait until the failed member has exited, or Mesos reports it as unreachable."""
-    return d.MemberGone(why=restore.failure) if nobody_vouched_for(context.model) else NotYet()
+    return (
+        d.MemberGone(why=restore.failure)
+        if all_tasks_dead_or_unreachable(context.model)
+        else NotYet()
+    )
 
 
 _DECIDE_BY_STAGE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | NotYet]] = {
@@ -216,7 +225,7 @@ def _stage_timeout(model: Model, restore: Restore) -> float:
 
 
 def _stage_deadline(model: Model, restore: Restore) -> float:
-    return model.restoring.since + _stage_timeout(model, restore)
+    return model.restore_view.since + _stage_timeout(model, restore)
 
 
 def _describe_exit(model: Model, member: Member) -> str:
@@ -250,16 +259,16 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
 def _remember_earlier_volumes(context: Context) -> Context:
     """Remember whose volumes are offered, if this cluster's record could be rebuilt from them."""
     model = context.model
-    view = context.model.restoring
+    view = context.model.restore_view
     resources = (resource for held in model.offers.values() for resource in held.offer.resources)
     names = {claim.member for claim in earlier_claims(model, filter(volume_id, resources))}
-    return context.update(restoring=evolve(view, earlier_members=view.earlier_members | names))
+    return context.update(restore_view=evolve(view, earlier_members=view.earlier_members | names))
 
 
 def _request_backup_check(context: Context, restore: Restore) -> Context:
     """Ask the adapter to find and verify the backup, unless it is busy or a retry is not due."""
-    view = context.model.restoring
-    if awaits_answer(context.model) or context.now < view.again_at:
+    view = context.model.restore_view
+    if backup_command_in_progress(context.model) or context.now < view.retry_at:
         return context
     return context.ask(
         CheckBackup(
@@ -270,7 +279,7 @@ def _request_backup_check(context: Context, restore: Restore) -> Context:
             refused=tuple(restore.refused),
             suspect_logs=context.model.record.suspect_logs,
             seconds=context.model.settings.restore.check_limit,
-            room=room(context.model),
+            room=max_snapshot_bytes(context.model),
             # A trial starts a scratch etcd on the backup, which doubles the time to recover.  That
             # is worthwhile only if an older backup could be used instead.
             trial=Trial.IF_POSSIBLE if restore.older and restore.source.newest else Trial.NONE,

@@ -10,7 +10,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.missing_data import look_if_required
+from etcdmesos.cluster.missing_data import look_for_data_if_awaited
 from etcdmesos.cluster.queries.missing_data import just_missed
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
@@ -19,16 +19,16 @@ from etcdmesos.cluster.safety.acts import RestoreLost, UseOriginFlag, Wait
 from etcdmesos.cluster.safety.origin import awaits_flag
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
-from etcdmesos.cluster.volumes import leave_volumes
-from etcdmesos.statemachine.context import SOON
+from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
-def begin(
+def begin_restore(
     context: Context, source: Source, why: str, *, older: bool, by_operator: bool = False
 ) -> Context:
     """Add a new restore to the record.  `plan_restore` carries it out."""
     begun = Begun(source=source, why=why, older=older, by_operator=by_operator)
-    return decide(RESTORE, context, begun).wake_by(context.now + SOON).check_again()
+    return decide(RESTORE, context, begun).wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
 
 def restore_if_new(context: Context) -> Context:
@@ -39,7 +39,7 @@ def restore_if_new(context: Context) -> Context:
     if not gate.allows(context.model, UseOriginFlag(), context.now):
         return context
     why = "-restore-from is set" + (f", and {settings.meaning}" if settings.meaning else "")
-    context = begin(context, settings.source, why, older=settings.older)
+    context = begin_restore(context, settings.source, why, older=settings.older)
     if settings.refusal:
         return decide(RESTORE, context, d.BackupMissing(why=settings.refusal))
     return context
@@ -49,23 +49,23 @@ def restore_if_lost(context: Context) -> Context:
     """Restore a lost cluster from its newest backup, if -restore-policy and the gate allow that."""
     verdict = gate.permit(context.model, RestoreLost(), context.now)
     if isinstance(verdict, Wait):
-        context = look_if_required(context, verdict.reason)
+        context = look_for_data_if_awaited(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
         return _resume_deferred(context, deferred)
     older = context.model.settings.restore.older
-    return begin(context, Source(), "-restore-policy=auto is set", older=older)
+    return begin_restore(context, Source(), "-restore-policy=auto is set", older=older)
 
 
 def _resume_deferred(context: Context, restore: Restore) -> Context:
     """Begin a deferred restore.  If it lacked room, release the volumes that are still empty."""
-    context = begin(
+    context = begin_restore(
         context, restore.source, restore.why, older=restore.older, by_operator=restore.by_operator
     )
     if restore.stage is not RestoreStage.LAUNCHING:
         return context
     lost = context.model.record.lost_members
     empty = [m for m in lost if m.volume and just_missed(context.model, m, context.now)]
-    return leave_volumes(context, empty, disposable=True).update_record(
+    return retire_volumes(context, empty, disposable=True).update_record(
         lost_members=tuple(evolve(m, volume=0.0, sandbox="") if m in empty else m for m in lost)
     )

@@ -13,7 +13,7 @@ from etcdmesos.etcd.users import Users
 _UNKNOWN_USERS = Users(0, None)
 
 
-def present_users(model: Model) -> Users:
+def current_users(model: Model) -> Users:
     """Return etcd's users as last seen in the change log, or else in the newest backup with any."""
     tail = model.follower.tail
     users_in_backups = (backup.users for backup in current_backups(model))
@@ -29,7 +29,7 @@ def users_warning(model: Model, source: Source, backup: Manifest | None) -> str:
     if source.at not in (None, END) and not (source.path or source.folder):
         candidates = _backups_around_moment(model, source)
     restored = [_users_in(model, candidate) for candidate in candidates] or [_UNKNOWN_USERS]
-    warnings = (access_warning(users, present_users(model)) for users in restored)
+    warnings = (access_warning(users, current_users(model)) for users in restored)
     return next(filter(None, warnings), "")
 
 

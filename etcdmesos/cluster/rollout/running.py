@@ -13,9 +13,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
-from etcdmesos.cluster.backups.before_changes import ask_for_backup, backed_up, wait_for_backup
-from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.planned_restart import in_turn, planned_restart_blocker
+from etcdmesos.cluster.backups.before_changes import ask_for_backup, is_backed_up, wait_for_backup
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.membership.planned_restart import in_restart_order, planned_restart_blocker
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
@@ -24,18 +24,18 @@ from etcdmesos.cluster.queries.launch_config import (
     needs_replacement,
 )
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.reason import Code, Reason, of_an_end, refusal, sentence
+from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_reason, refusal
 from etcdmesos.cluster.rollout.undo import (
     OTHER_FLAGS,
     UNDONE,
-    by_flags,
-    follow,
-    goal_of,
+    most_common_launch_config,
+    rollout_goal,
+    select_launch_settings,
     undo_blocker,
-    usual,
+    with_own_flags,
 )
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.placement import Attempts
+from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member, Rollout, Step
 from etcdmesos.cluster.state.settings import RollingUpdate
 
@@ -44,9 +44,9 @@ MAX_FAILED_NEW_MEMBERS = 2
 because the scheduler was restarted while the agent fetched programs from it."""
 
 
-def outdated(model: Model) -> dict[str, tuple[str, ...]]:
+def outdated_voters(model: Model) -> dict[str, tuple[str, ...]]:
     """Return the names of the voters that a rollout would update, each with its differences."""
-    model = by_flags(model)
+    model = with_own_flags(model)
     wanted = current_launch_config(model.record, model.settings)
     changes_by_name = {m.name: differences(model, m, wanted) for m in voters(model.record)}
     return {name: changes for name, changes in changes_by_name.items() if changes}
@@ -56,44 +56,44 @@ def rollout_blocker(model: Model) -> Reason | None:
     """Return why no rollout can begin, or None."""
     if model.settings.rolling_update is RollingUpdate.OFF:
         return refusal("this scheduler was started with -rolling-update=off")
-    if (reason := launch_blocker(by_flags(model))) is not None:
+    if (reason := launch_blocker(with_own_flags(model))) is not None:
         return reason
-    return None if outdated(model) else Reason(Code.UP_TO_DATE)
+    return None if outdated_voters(model) else Reason(Code.UP_TO_DATE)
 
 
-def begin(context: Context, *, without_backup: bool = False) -> Context:
+def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     """Save a new rollout in the record, and launch members with the current flags from now on."""
-    model = by_flags(context.model)
-    goal = goal_of(model.record, model.settings)
+    model = with_own_flags(context.model)
+    goal = rollout_goal(model.record, model.settings)
     previous = model.record.rollout
-    former = usual(model.record)
+    former = most_common_launch_config(model.record)
     if previous is not None and previous.goal == goal and previous.former:
         former = previous.former  # an earlier try has already updated some members
     began = model.unix_time(context.now)
-    context = context.update(settings=model.settings, flags=model.flags)
+    context = context.update(settings=model.settings, flag_settings=model.flag_settings)
     # The failures that stopped an earlier rollout must not stop this one.
-    context = context.update(attempts=Attempts())
+    context = context.update(add_attempts=AddAttempts())
     return context.update_record(
         rollout=Rollout(began=began, goal=goal, former=former, without_backup=without_backup)
     )
 
 
-def take_back(context: Context) -> Context:
+def start_rollout_undo(context: Context) -> Context:
     """Start to undo the rollout, so that members get their former settings again."""
     rollout = context.model.record.rollout
     assert rollout is not None
     undone = evolve(rollout, undone=True, paused=False, stopped="")
-    return follow(_clear_update_marks(context).update_record(rollout=undone))
+    return select_launch_settings(_clear_update_marks(context).update_record(rollout=undone))
 
 
-def end(context: Context) -> Context:
+def remove_rollout(context: Context) -> Context:
     """Remove the rollout from the record.  Members that were not updated stay as they are."""
     return _clear_update_marks(context).update_record(rollout=None)
 
 
 def plan_rollout(context: Context) -> Context:
     """Mark the next member for its update when that is due, or stop or finish the rollout."""
-    context = _start_automatically(follow(context))
+    context = _start_automatically(select_launch_settings(context))
     model, rollout = context.model, context.model.record.rollout
     if rollout is None or rollout.paused:
         return context
@@ -101,7 +101,7 @@ def plan_rollout(context: Context) -> Context:
         return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
     if not rollout.undone:
         previous_goal = rollout.goal
-        goal = goal_of(model.record, model.settings)
+        goal = rollout_goal(model.record, model.settings)
         rollout = evolve(rollout, goal=goal)
         manual = model.settings.rolling_update is not RollingUpdate.AUTO
         if manual and goal != previous_goal:
@@ -123,9 +123,9 @@ def plan_rollout(context: Context) -> Context:
     settled_at = next_step_at(model, context.now)
     if context.now < settled_at:
         return context.wake_by(settled_at)
-    if missing_backup(model, context.now) is not None:
+    if rollout_backup_blocker(model, context.now) is not None:
         return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
-    if backed_up(model, context.now):
+    if is_backed_up(model, context.now):
         return _mark_for_update(context, member)
     state = assess(model, context.now)
     context, must_wait = wait_for_backup(context, member, state, BEFORE_ROLLOUT_STEP)
@@ -148,19 +148,19 @@ def _update_still_needed(model: Model) -> bool:
 
     It no longer differs if the operator has reverted the flags.
     """
-    outdated_names = outdated(model)
+    outdated_names = outdated_voters(model)
     marked = [m for m in model.record.members if BY_ROLLOUT in (m.renewal, m.leaving)]
     return any(m.name in outdated_names or m.step is Step.REMOVING for m in marked)
 
 
 def _next_member(model: Model, now: float) -> Member | None:
     """Return the member to update next, or None if all are up to date."""
-    outdated_names = outdated(model)
+    outdated_names = outdated_voters(model)
     waiting = [member for member in voters(model.record) if member.name in outdated_names]
-    return in_turn(waiting, assess(model, now))[0] if waiting else None
+    return in_restart_order(waiting, assess(model, now))[0] if waiting else None
 
 
-def missing_backup(model: Model, now: float) -> Reason | None:
+def rollout_backup_blocker(model: Model, now: float) -> Reason | None:
     """Return a reason if the next update waits for a backup, or else None.
 
     An undo never waits for a backup, because the rollout may be what made backups fail.
@@ -172,7 +172,7 @@ def missing_backup(model: Model, now: float) -> Reason | None:
         rollout.undone
         or rollout.without_backup
         or _update_in_progress(model)
-        or backed_up(model, now)
+        or is_backed_up(model, now)
     ):
         return None
     if (member := _next_member(model, now)) is None:
@@ -186,8 +186,12 @@ def _is_obsolete(model: Model, rollout: Rollout) -> bool:
 
     A rollout that stopped because a scheduler with other flags took over is never obsolete.
     """
-    current_goal = goal_of(model.record, model.flags or model.settings)
-    return rollout.stopped != OTHER_FLAGS and rollout.goal != current_goal and not outdated(model)
+    current_goal = rollout_goal(model.record, model.flag_settings or model.settings)
+    return (
+        rollout.stopped != OTHER_FLAGS
+        and rollout.goal != current_goal
+        and not outdated_voters(model)
+    )
 
 
 def _mark_for_update(context: Context, member: Member) -> Context:
@@ -202,7 +206,7 @@ def _mark_for_update(context: Context, member: Member) -> Context:
         model.record, member
     )
     if must_replace:
-        reason = member.leaving if member.leaves_alone else BY_ROLLOUT
+        reason = member.leaving if member.leaves_individually else BY_ROLLOUT
         return context.update_member(evolve(member, leaving=reason))
     return context.update_member(evolve(member, renewal=member.renewal or BY_ROLLOUT))
 
@@ -211,7 +215,7 @@ def _clear_update_marks(context: Context) -> Context:
     """Cancel the restarts and replacements of the rollout, unless a task is already being
     killed."""
     for member in context.model.record.members:
-        if context.model.ending(member):
+        if context.model.is_being_killed(member):
             continue  # its task is already being killed
         if member.leaving == BY_ROLLOUT:
             context = context.update_member(evolve(member, leaving=""))
@@ -229,13 +233,15 @@ def _reason_to_stop(model: Model) -> str:
     rollout = model.record.rollout
     if rollout is not None and rollout.undone:
         return str(undo_blocker(model) or "")
-    if model.attempts.failures >= MAX_FAILED_NEW_MEMBERS and model.attempts.last_failure:
-        return sentence([model.attempts.last_failure[0]])
+    if model.add_attempts.failures >= MAX_FAILED_NEW_MEMBERS and model.add_attempts.last_failure:
+        return join_reasons([model.add_attempts.last_failure[0]])
     for member in model.record.members:
         # Stop if a member was restarted with its data, and has exited again.
-        is_leaving = member.name == departing(model.record)
-        if member.name in model.restarts and model.ended(member) and not is_leaving:
-            return sentence([of_an_end(member.name, model.tasks[member.tasks[-1].id])])
+        is_leaving = member.name == member_in_planned_removal(model.record)
+        if member.name in model.restarts and model.has_exited(member) and not is_leaving:
+            return join_reasons(
+                [member_death_reason(member.name, model.tasks[member.tasks[-1].id])]
+            )
     return ""
 
 
@@ -246,7 +252,7 @@ def _start_automatically(context: Context) -> Context:
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":
         return context
     if rollout is not None:
-        current_goal = goal_of(model.record, model.flags or model.settings)
+        current_goal = rollout_goal(model.record, model.flag_settings or model.settings)
         if not rollout.stopped or rollout.goal == current_goal:
             return context
-    return context if rollout_blocker(model) else begin(context)
+    return context if rollout_blocker(model) else start_rollout(context)

@@ -1,6 +1,6 @@
 """This module undoes a rollout: members get the launch config that most of them had before it.
 
-During an undo, `Model.settings` holds the former settings for every launch, and `Model.flags` holds
+During an undo, `Model.settings` holds the former settings for every launch, and `Model.flag_settings` holds
 the scheduler's own.  The members are then chosen and updated as in any other rollout.
 
 The former settings stay in force after the undo, and also after a rollout that stopped by itself.
@@ -45,9 +45,9 @@ NOT_UNDOABLE = ("volume", "tls", "authority")
 """An undo cannot change these entries of the launch config.  Only the schedulers' flags can."""
 
 
-def usual(record: Record) -> Mapping[str, str]:
+def most_common_launch_config(record: Record) -> Mapping[str, str]:
     """Return the most common launch config among the voters, or an empty one if none is known."""
-    launch_configs = [m.given for m in voters(record) if m.given]
+    launch_configs = [m.launch_config for m in voters(record) if m.launch_config]
     counts = Counter(tuple(sorted(without(config, MACHINE).items())) for config in launch_configs)
     return dict(counts.most_common(1)[0][0]) if counts else {}
 
@@ -60,7 +60,7 @@ def undo_blocker(model: Model) -> Reason | None:
             "there is no rollout: to undo a completed rollout, start the schedulers with the "
             "previous flags, then start a rollout"
         )
-    flags = model.flags or model.settings
+    flags = model.flag_settings or model.settings
     former_config = rollout.former
     if not former_config:
         return refusal("the members' settings before this rollout are unknown")
@@ -86,21 +86,21 @@ def undo_blocker(model: Model) -> Reason | None:
     return reason
 
 
-def follow(context: Context) -> Context:
+def select_launch_settings(context: Context) -> Context:
     """Switch `Model.settings` between the flags and the former settings, as the record requires."""
     model = context.model
     needs_former = _needs_former_settings(model)
-    if needs_former is (model.flags is not None):
+    if needs_former is (model.flag_settings is not None):
         return context
-    if model.flags is not None:
-        return context.update(settings=model.flags, flags=None)
+    if model.flag_settings is not None:
+        return context.update(settings=model.flag_settings, flag_settings=None)
     rollout = model.record.rollout
     assert rollout is not None
     artifacts = _former_artifacts(model.settings, rollout.former)
     if artifacts is None:
         return context  # only another scheduler has them; `plan_rollout` stops the rollout
     former = _former_settings(model.record, model.settings, rollout.former, artifacts)
-    return context.update(settings=former, flags=model.settings)
+    return context.update(settings=former, flag_settings=model.settings)
 
 
 def _needs_former_settings(model: Model) -> bool:
@@ -112,11 +112,11 @@ def _needs_former_settings(model: Model) -> bool:
     rollout = model.record.rollout
     if rollout is None or not rollout.stopped:
         return rollout is not None and rollout.undone
-    flags = model.flags or model.settings
-    return rollout.goal == goal_of(model.record, flags) and not undo_blocker(model)
+    flags = model.flag_settings or model.settings
+    return rollout.goal == rollout_goal(model.record, flags) and not undo_blocker(model)
 
 
-def goal_of(record: Record, settings: Settings) -> str:
+def rollout_goal(record: Record, settings: Settings) -> str:
     """Return the launch config that a rollout with `settings` aims at, as one line of text.
 
     The record stores it, so that a rollout that failed is not started again automatically.
@@ -127,15 +127,15 @@ def goal_of(record: Record, settings: Settings) -> str:
     return " ".join(f"{name}={value}" for name, value in launch_config.items())
 
 
-def by_flags(model: Model) -> Model:
+def with_own_flags(model: Model) -> Model:
     """Return `model` with the scheduler's own flags as its settings, as a new rollout would see it.
 
     While a rollout or an undo is in progress, return `model` unchanged.
     """
     rollout = model.record.rollout
-    if model.flags is None or (rollout is not None and not rollout.stopped):
+    if model.flag_settings is None or (rollout is not None and not rollout.stopped):
         return model
-    return evolve(model, settings=model.flags, flags=None)
+    return evolve(model, settings=model.flag_settings, flag_settings=None)
 
 
 def _former_artifacts(flags: Settings, former_config: Mapping[str, str]) -> Artifacts | None:

@@ -7,7 +7,7 @@ from typing import Self
 from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.state.record import Leftover, LeftVolume, Member, RecordedTask
+from etcdmesos.cluster.state.record import FormerMemberVolume, Leftover, Member, RecordedTask
 from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.etcd.raft_log import LogPosition
 from etcdmesos.mesos.tasks import TaskStatus
@@ -174,7 +174,7 @@ class DeleteSetAside(Act):
 class DestroyVolume(Act):
     """Destroy a former member's volume, with its data."""
 
-    volume: LeftVolume
+    volume: FormerMemberVolume
 
 
 @frozen

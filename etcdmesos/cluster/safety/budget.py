@@ -35,10 +35,10 @@ def budget(model: Model, now: float) -> Budget:
             m.name
             for m in members
             if m.name not in serving
-            or model.view(m.name).failing_since is not None
+            or model.member_view(m.name).failing_since is not None
             or m.id in damaged
         ),
-        stopping=tuple(m.name for m in members if model.ending(m)),
+        stopping=tuple(m.name for m in members if model.is_being_killed(m)),
         busy=tuple(m.name for m in members if defragmenting(model, m)),
     )
 
@@ -58,7 +58,7 @@ def disruption_blocker(model: Model, now: float) -> Reason | None:
 def serving_ids(model: Model, now: float) -> frozenset[str]:
     """Return the etcd IDs of the voters that serve and are not corrupt."""
     # Use the reported IDs: the record has no ID for a member that was not seen before its removal.
-    healths = (model.view(name).latest for name in assess(model, now).agreeing)
+    healths = (model.member_view(name).latest for name in assess(model, now).agreeing)
     return frozenset(health.member_id for health in healths if health is not None) - corrupt_ids(
         model, now
     )
@@ -66,8 +66,10 @@ def serving_ids(model: Model, now: float) -> frozenset[str]:
 
 def serves_without(model: Model, member: Member, now: float) -> bool:
     """Return whether the other voters are a quorum, and committed a write since `member` failed."""
-    _, since = model.down[member.tasks[-1].id]
+    _, since = model.etcd_down[member.tasks[-1].id]
     spent, members = budget(model, now), voters(model.record)
     unavailable = {member.name, *spent.down, *spent.stopping}
     serving = [m for m in members if m.name not in unavailable and down_reason(model, m) is None]
-    return has_quorum(len(serving), len(members)) and (model.progress.made_at or 0.0) >= since
+    return (
+        has_quorum(len(serving), len(members)) and (model.write_probe.committed_at or 0.0) >= since
+    )

@@ -7,7 +7,7 @@ below.
 
 from __future__ import annotations
 
-from etcdmesos.backups.changes import SEGMENT
+from etcdmesos.backups.changes import SEGMENT_SUFFIX
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
@@ -28,7 +28,7 @@ def applies(model: Model, member: Member) -> bool:
     """
     reseed = model.record.reseed
     own_data = reseed is not None and reseed.point is None
-    return bool(model.settings.change_log) and own_data and not member.corrupt
+    return bool(model.settings.change_log_interval) and own_data and not member.corrupt
 
 
 def followed(model: Model) -> bool:
@@ -36,7 +36,7 @@ def followed(model: Model) -> bool:
 
     The backup target then has nothing newer than `last_revision`.
     """
-    return model.followed == (model.record.epoch, model.record.cluster_id)
+    return model.follower_caught_up_in == (model.record.epoch, model.record.cluster_id)
 
 
 def last_search(model: Model) -> LogSearch | None:
@@ -60,18 +60,24 @@ def failed_search(model: Model) -> LogSearch | None:
 def search_for(model: Model, member: Member) -> LogSearch | None:
     """Return the last search if it started at the revision of the member's snapshot, or None."""
     search, candidate = last_search(model), candidate_of(model, member)
-    return search if search and candidate and search.found.after == candidate.own_revision else None
+    return (
+        search
+        if search and candidate and search.continuation.after == candidate.own_revision
+        else None
+    )
 
 
 def last_revision(model: Model) -> int:
     """Return the newest revision that the change log is known to have, or 0 without a log."""
     search = last_search(model)
-    return max(copies.log_end(model), search.found.end if search is not None else 0)
+    return max(copies.log_end(model), search.continuation.end if search is not None else 0)
 
 
 def is_complete(model: Model, search: LogSearch) -> bool:
     """Return whether `search` has found everything that the backup target can add."""
-    return search.found.stored or (followed(model) and search.found.last >= last_revision(model))
+    return search.continuation.stored or (
+        followed(model) and search.continuation.last >= last_revision(model)
+    )
 
 
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
@@ -82,10 +88,10 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
     reseed, search = model.record.reseed, search_for(model, member)
     if reseed is None or search is None or NOT_RESTORED in reseed.failures:
         return False
-    if search.found.last > revision:
+    if search.continuation.last > revision:
         return NOT_EXTENDED in reseed.failures
-    return backup.revision > search.found.after and _users_may_differ(
-        model, backup, search.found.after
+    return backup.revision > search.continuation.after and _users_may_differ(
+        model, backup, search.continuation.after
     )
 
 
@@ -94,7 +100,7 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
 
     The log does not contain such changes, but each change triggers a backup.
     """
-    backups = copies.installation(model).of_cluster(backup.cluster_id)
+    backups = copies.installation(model).backups_of_cluster(backup.cluster_id)
     before = next(
         (older for older in backups if older.revision < revision and not older.survivor), None
     )
@@ -105,7 +111,9 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
 def damaged_segments(model: Model) -> tuple[str, ...]:
     """Return the log segments that the attempt has found damaged or missing."""
     reseed = model.record.reseed
-    return tuple(name for name in reseed.failures if name.endswith(SEGMENT)) if reseed else ()
+    return (
+        tuple(name for name in reseed.failures if name.endswith(SEGMENT_SUFFIX)) if reseed else ()
+    )
 
 
 def fault(model: Model, seed: Member) -> str:
@@ -120,6 +128,6 @@ def fault(model: Model, seed: Member) -> str:
     if search is not None and not is_complete(model, search):
         cause = search.failure or "it did not answer in time"
         faults.append(f"the change log at the backup target could not be read: {cause}")
-    elif search is not None and search.found.damage:
-        faults.append(search.found.damage)
+    elif search is not None and search.continuation.damage:
+        faults.append(search.continuation.damage)
     return "; ".join(dict.fromkeys(faults))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.certificates.contents import CLOCKS_APART
+from etcdmesos.certificates.contents import CLOCK_SKEW_SECONDS
 from etcdmesos.cluster.queries.expiry import (
     answers,
     certificate_report,
@@ -60,7 +60,7 @@ def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:
 def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
     """Return why this scheduler could not start an expired member again, or None."""
     tls, view = model.settings.tls, certificate_view(model, member)
-    if view is not None and abs(view.clock_offset) >= CLOCKS_APART:
+    if view is not None and abs(view.clock_offset) >= CLOCK_SKEW_SECONDS:
         return Reason(Code.CLOCKS_DIFFER, member=member.name, seconds=abs(view.clock_offset))
     if tls is not None and tls.until <= model.unix_time(now):
         return Reason(Code.AUTHORITY_EXPIRED, until=iso(tls.until))
@@ -79,12 +79,12 @@ def _restarting(model: Model, member: Member, now: float) -> bool:
     restart delays the others by -reseed-timeout.
     """
     timeout, restart = reseed_timeout(model), model.restarts.get(member.name)
-    if model.ending(member) and not model.tasks[member.tasks[-1].id].out_of_reach:
+    if model.is_being_killed(member) and not model.tasks[member.tasks[-1].id].unreachable:
         return True
-    if member.renewal and model.ended(member):
-        return now < model.lost_at.get(member.name, model.mesos.since) + timeout
+    if member.renewal and model.has_exited(member):
+        return now < model.member_lost_at.get(member.name, model.mesos.subscribed_at) + timeout
     # An earlier scheduler may have launched it.
-    since = model.mesos.since if restart is None else restart.at
+    since = model.mesos.subscribed_at if restart is None else restart.restarted_at
     if not (restart or is_starting(model, member)) or now >= since + timeout:
         return False
     if answers(model, member) or expired_at(model, member, now) is not None:

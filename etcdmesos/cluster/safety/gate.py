@@ -102,8 +102,8 @@ from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import disruption_blocker, serves_without, serving_ids
 from etcdmesos.cluster.safety.operations import Operation, closed, in_progress, operation_blocker
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.model import Context, KillAsked, Model, with_leftovers
-from etcdmesos.cluster.state.record import LeftVolume, Member, Step
+from etcdmesos.cluster.state.model import Context, Model, PendingKill, with_leftovers
+from etcdmesos.cluster.state.record import FormerMemberVolume, Member, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import BackupSettings
@@ -157,11 +157,11 @@ def _grant_if(decided: bool) -> Verdict:
 
 def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     """Decide whether to kill the task of a member, a leftover or a stray."""
-    record, member = model.record, model.record.owner(act.task_id)
+    record, member = model.record, model.record.member_of_task(act.task_id)
     if record.uninstalling:
         return Granted()
-    if (leftover := record.leftover_of(act.task_id)) is not None:
-        return _grant_if(ignores_hold(model, leftover) or act.task_id in model.kills)
+    if (leftover := record.leftover_of_task(act.task_id)) is not None:
+        return _grant_if(ignores_hold(model, leftover) or act.task_id in model.pending_kills)
     if member is None:
         return _may_stop_stray(model, act.task_id, now)
     reseed, restore = record.reseed, record.restore
@@ -173,7 +173,12 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     abandoned = member.step is Step.REMOVING and (
         not record.served or (restore is not None and restore.stage is RestoreStage.ENDING)
     )
-    if unconfirmed or abandoned or READS_ONLY in member.given or act.task_id in model.kills:
+    if (
+        unconfirmed
+        or abandoned
+        or READS_ONLY in member.launch_config
+        or act.task_id in model.pending_kills
+    ):
         return Granted()
     if (failure := down_reason(model, member)) is not None:
         return _may_stop_failing(model, member, failure, now)
@@ -193,7 +198,7 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
     A new task may fix a crash, but it cannot fix a full disk.
     """
     attempt = model.record.reseed or active_restore(model)
-    if failure is Down.DISK_FULL or attempt or model.pause(now) is not None or closed(model):
+    if failure is Down.DISK_FULL or attempt or model.active_pause(now) is not None or closed(model):
         return _grant_if(False)
     if member.corrupt and failure is not Down.DATA_GONE:
         return _grant_if(False)  # its executor keeps the data
@@ -213,10 +218,10 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
         model.restarts.get(member.name),
         current_launch_config(model.record, model.settings),
     )
-    if not member.given or (restarts is not None and restarts.tries >= MAX_RESTARTS):
+    if not member.launch_config or (restarts is not None and restarts.tries >= MAX_RESTARTS):
         return False
     killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
-    between_tasks = any(killed) or any(map(model.ending, model.record.members))
+    between_tasks = any(killed) or any(map(model.is_being_killed, model.record.members))
     return not between_tasks and bool(differences(model, member, wanted))
 
 
@@ -226,9 +231,9 @@ def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
     replaced = restore is not None and (restore.by_operator or bool(model.record.members))
     if replaced or not model.record.served or assess(model, now).serving:
         return Granted()
-    if model.awaits_description(task_id, now):
+    if model.awaits_copy_report(task_id, now):
         return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
-    for copy in copies.of_strays(model):
+    for copy in copies.copies_of_strays(model):
         if copy.holder == task_id and copy.revision > copies.newest_kept_revision(model):
             code = Code.STRAY_HAS_NEWEST_COPY
             return Wait(Reason(code, task=task_id, revision=copy.revision, path=copy.path))
@@ -240,7 +245,7 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
 
     A serving voter is removed only if the cluster is above its target size and all voters serve.
     """
-    entry, listing = act.entry, model.membership.listing
+    entry, listing = act.entry, model.membership.member_list
     if entry.learner or not entry.name:
         return Granted()  # it never voted
     serving = serving_ids(model, now)
@@ -260,7 +265,7 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
 
 def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
     """Grant a defragmentation while the cluster is healthy and no other operation runs."""
-    listing = model.membership.listing
+    listing = model.membership.member_list
     if (other := operation_blocker(model, Operation.DEFRAGMENT, now)) is not None:
         return Wait(other)
     if not assess(model, now).healthy:
@@ -366,7 +371,7 @@ def _expired(
     )
 
     def past(retention: Retention) -> tuple[str, ...]:
-        apart = 2 * (retention.interval + settings.limit_of(size))
+        apart = 2 * (retention.interval + settings.timeout_for_size(size))
         return expired(catalogue, retention.keep, own_origin, apart, retention.interval)
 
     old, *by_others = map(past, dict.fromkeys((settings.retention, *retentions)))
@@ -411,14 +416,16 @@ def stop_task(context: Context, act: acts.StopTask) -> Context:
     Mesos does not enforce a KILL.  Soon after the grace period, the gate repeats it with a SHUTDOWN
     of the executor, which the agent does enforce.
     """
-    model, now, previous = context.model, context.now, context.model.kills.get(act.task_id)
-    if previous is not None and now < previous.again_at:
-        return context.wake_by(previous.again_at)
+    model, now, previous = context.model, context.now, context.model.pending_kills.get(act.task_id)
+    if previous is not None and now < previous.retry_at:
+        return context.wake_by(previous.retry_at)
     if not allows(model, act, now):
         return context
     retry_at = now + model.settings.grace + model.settings.kill_again
-    kill = KillAsked(agent_id=act.agent_id, executor_id=act.executor_id, again_at=retry_at)
-    context = context.update(kills={**model.kills, act.task_id: kill}).wake_by(retry_at)
+    kill = PendingKill(agent_id=act.agent_id, executor_id=act.executor_id, retry_at=retry_at)
+    context = context.update(pending_kills={**model.pending_kills, act.task_id: kill}).wake_by(
+        retry_at
+    )
     grace = model.settings.grace
     context = context.emit(c.Kill(task_id=act.task_id, agent_id=act.agent_id, grace_seconds=grace))
     if previous is None and not act.force:
@@ -430,14 +437,16 @@ def remove_member(context: Context, entry: ListedMember, name: str, through: Mem
     """Ask the member `through` to remove `entry`.  `name` is "" if the record lacks the entry."""
     if not allows(context.model, acts.RemoveFromCluster(entry), context.now):
         return context
-    return context.ask(c.RemoveMember(member=name, id=entry.id, **through.reached))
+    return context.ask(c.RemoveMember(member=name, id=entry.id, **through.connection_args))
 
 
 def defragment(context: Context, member: Member, revision: int) -> Context:
     """Compact the history before `revision`, and defragment `member`."""
     if not allows(context.model, acts.DefragmentMember(), context.now):
         return context
-    return context.ask(c.Defragment(member=member.name, revision=revision, **member.reached))
+    return context.ask(
+        c.Defragment(member=member.name, revision=revision, **member.connection_args)
+    )
 
 
 ALARM_RETRY_SECONDS = 5.0
@@ -449,7 +458,7 @@ def stop_writes(context: Context, through: Member) -> Context:
     if not allows(context.model, acts.RaiseClosingAlarm(), context.now):
         return context
     alarm = closing_alarm(context.model.record.cluster_id)
-    command = c.StopWrites(member=through.name, alarm=alarm, **through.reached)
+    command = c.StopWrites(member=through.name, alarm=alarm, **through.connection_args)
     return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
@@ -457,7 +466,7 @@ def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
     """Ask the member `through` to disarm a closing alarm."""
     if not allows(context.model, acts.DisarmClosingAlarm(alarm), context.now):
         return context
-    command = c.AllowWrites(member=through.name, alarm=alarm, **through.reached)
+    command = c.AllowWrites(member=through.name, alarm=alarm, **through.connection_args)
     return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
@@ -465,7 +474,7 @@ def disarm(context: Context, alarm: Alarm, through: Member, every: float | None 
     """Ask `through` to disarm an alarm that etcd has raised, at most once in `every` seconds."""
     if not allows(context.model, acts.DisarmEtcdAlarm(alarm), context.now):
         return context
-    command = c.DisarmAlarm(member=through.name, alarm=alarm, **through.reached)
+    command = c.DisarmAlarm(member=through.name, alarm=alarm, **through.connection_args)
     return context.ask(command, every=every)
 
 
@@ -490,7 +499,9 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
     if reseed is None or not allows(model, acts.HoldMember(member), now):
         return None
     in_force = model.record.generation
-    return orders.Hold(**command_fields(model, member), in_force=in_force, at_once=reseed.living)
+    return orders.Hold(
+        **command_fields(model, member), in_force=in_force, at_once=reseed.cluster_was_serving
+    )
 
 
 def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
@@ -510,7 +521,7 @@ def seed_order(
     if restorer is None or not allows(model, acts.StartSeed(member), now):
         return None
     fields = command_fields(model, member)
-    token = model.record.token_of(fields["generation"])
+    token = model.record.cluster_token_for(fields["generation"])
     return orders.Seed(
         **fields, token=token, tool=restorer.tool, snapshot_sha256=sha256, bump_revision=bump
     )
@@ -536,7 +547,7 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     if readiness_blocker(model) is not None:
         return None
     record, released = model.record, []
-    volumes: list[LeftVolume] = []
+    volumes: list[FormerMemberVolume] = []
     for volume in record.volumes_left:
         claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
         granted = allows(model, acts.DestroyVolume(volume), context.now)
@@ -572,4 +583,4 @@ def tear_down(context: Context) -> Context:
     """Remove the framework from Mesos, or delete the record if the framework is already gone."""
     if not allows(context.model, acts.TearDown(), context.now):
         return context
-    return context.ask(c.DeleteRecord() if context.model.framework_is_over else c.Teardown())
+    return context.ask(c.DeleteRecord() if context.model.framework_uninstalled else c.Teardown())

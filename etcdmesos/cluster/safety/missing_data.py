@@ -37,7 +37,7 @@ def _deadline(model: Model, due_at: float, timeout: float) -> float:
     if due_at == -math.inf:
         return due_at  # the member was declared dead
     # A look may be overdue only because a pause, a restore or an earlier stage did not allow it.
-    allowed_since = max(model.phase_since, model.reseeding.since)
+    allowed_since = max(model.phase_since, model.reseed_view.since)
     return max(due_at + timeout, allowed_since + model.settings.elsewhere)
 
 
@@ -47,7 +47,7 @@ def wait_for_more_data(model: Model, now: float) -> Wait | None:
     An operator mounts the disks one by one.  A reseed from the first would replace an intact
     cluster.
     """
-    until = model.turned_up_at + reseed_timeout(model)
+    until = model.member_returned_at + reseed_timeout(model)
     members = model.record.members
     names = tuple(m.name for m in members if may_turn_up(model, m) or is_looking(model, m))
     if now >= until or not names:

@@ -68,7 +68,7 @@ def membership_changing(model: Model) -> bool:
 
 def restarting(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` was stopped for a planned restart, and is still expected back."""
-    stopped = bool(member.renewal) and (model.ended(member) or model.ending(member))
+    stopped = bool(member.renewal) and (model.has_exited(member) or model.is_being_killed(member))
     return stopped and reason_to_replace(model, member, now) is None
 
 
@@ -83,7 +83,7 @@ _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.RESEED: lambda model, _: reseed_pending(model),
     Operation.MEMBERSHIP: lambda model, _: membership_changing(model),
     Operation.RESTART: _restarting,
-    Operation.PAUSE: lambda model, now: model.pause(now) is not None,
-    Operation.PREPARE_RESTORE: lambda model, _: model.restore_prepared() is not None,
-    Operation.DEFRAGMENT: lambda model, _: model.defrag is not None and model.defrag.under_way,
+    Operation.PAUSE: lambda model, now: model.active_pause(now) is not None,
+    Operation.PREPARE_RESTORE: lambda model, _: model.pending_rollback() is not None,
+    Operation.DEFRAGMENT: lambda model, _: model.defrag is not None and model.defrag.in_progress,
 }

@@ -135,17 +135,17 @@ def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> 
         return False
     if source.newest:
         return not source.own and origin_in(backup.restored_from) not in listed_origins
-    return source.there.name == backup.restored_from
+    return source.within_folder.name == backup.restored_from
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
     """Return whether an operator has ended the timeline whose newest backup is `backup`."""
-    return backup in model.settings.start_empty or origin_in(backup) in model.endings.noted
+    return backup in model.settings.start_empty or origin_in(backup) in model.endings.ended_origins
 
 
 def wait_for_target(model: Model, now: float) -> Wait | None:
     """Return the wait for the first list of backups, or None when that wait is over."""
-    view, since = model.backups, model.endings.looking_since
+    view, since = model.backups, model.endings.reading_since
     if model.settings.backups is None or view.catalogue is not None:
         return None
     seconds = FAILING_TARGET if view.failures else SLOW_TARGET
@@ -175,7 +175,7 @@ def note_existing_cluster(context: Context) -> Context:
     """Save that a cluster with this name exists, because its data outlives its tasks."""
     model = context.model
     if (
-        model.in_charge
+        model.may_change_record
         and awaits(model.record, Origin.EMPTY)
         and namesake_blocker(model) is not None
     ):

@@ -61,12 +61,12 @@ from etcdmesos.cluster.safety.seed_choice import (
     wait_for_unread_backups,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import Lack
+from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import Seed
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 # Beginning a reseed
 
@@ -82,10 +82,12 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     if model.settings.artifacts.restorer is None:
         return Wait(Reason(Code.NO_RESTORE_TOOL))
     voting = (m for m in external_members(model.record) if m in voters(model.record))
-    if external := tuple(m.name for m in voting if not model.ended(m)):
+    if external := tuple(m.name for m in voting if not model.has_exited(m)):
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
     if not reachable_members(model):
-        names = " ".join(m.name for m in model.record.members if m.tasks and not model.ended(m))
+        names = " ".join(
+            m.name for m in model.record.members if m.tasks and not model.has_exited(m)
+        )
         return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
     return Granted(unproven=True)
 
@@ -110,7 +112,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
     newer = unreadable_copy(model, search)
     # A member with newer data may have returned since the last attempt.
     reachable_revision = max(
-        copies.of_member(model, member).revision for member in reachable_members(model)
+        copies.copy_of_member(model, member).revision for member in reachable_members(model)
     )
     if newer is not None and newer.about["has"] > reachable_revision:
         return Wait(newer)
@@ -129,7 +131,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
             Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable_members(model)))
         )
     failures = model.record.reseed_failures
-    retry_at = watch.since + doubling(settings.reseed_again, settings.reseed_again_most, failures)
+    retry_at = watch.since + exponential_backoff(
+        settings.reseed_again, settings.reseed_again_most, failures
+    )
     if now < retry_at:
         return Wait(Reason(Code.RESEED_BACKOFF, said=last_failure, left=retry_at - now), retry_at)
     verdict = _waited_long_enough(model, watch.waiting_since, now)
@@ -140,9 +144,13 @@ def may_reseed(model: Model, now: float) -> Verdict:
     ):
         return wait
     # Each copy is waited for, and members that have just returned get time to elect a leader.
-    deadlines = [model.lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)]
-    if watch.majority_since is not None:
-        deadlines.append(watch.majority_since + min(ELECTION_SECONDS, reseed_timeout(model)))
+    deadlines = [
+        model.member_lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)
+    ]
+    if watch.majority_reachable_since is not None:
+        deadlines.append(
+            watch.majority_reachable_since + min(ELECTION_SECONDS, reseed_timeout(model))
+        )
     until = max(deadlines, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
@@ -209,7 +217,9 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     """Return a blocker if voters have their data on reachable agents but cannot start, or None."""
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker
-    if names := tuple(m.name for m in voters(model.record) if lack_of(model, m) is Lack.CAPACITY):
+    if names := tuple(
+        m.name for m in voters(model.record) if lack_of(model, m) is ShortageKind.CAPACITY
+    ):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
         names, cause = tuple(m.name for m in blocked), model.tasks[blocked[0].tasks[-1].id].cause
@@ -260,7 +270,7 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     """
     reseed = model.record.reseed
     assert reseed is not None
-    automatic = not (reseed.by_operator or reseed.living)
+    automatic = not (reseed.by_operator or reseed.cluster_was_serving)
     # If the record was rolled back, the target may have shown a stricter policy since the start.
     policy = in_force(model)
     if automatic and policy.manual_reseed:
@@ -297,7 +307,7 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
 
 def _stopped(model: Model, name: str) -> bool:
     member = model.record.member(name)
-    return member is None or model.ended(member) or reports_state(model, member, *STOPPED)
+    return member is None or model.has_exited(member) or reports_state(model, member, *STOPPED)
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
@@ -307,18 +317,18 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     """
     seed, record = act.seed, model.record
     if command_failure(report_of(model, seed), Seed) or (
-        model.ended(seed) and not has_data(model, seed)
+        model.has_exited(seed) and not has_data(model, seed)
     ):
         return Granted()
     restarts = model.restarts.get(seed.name)
     if seed not in reachable_members(model):
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
-        if model.ended(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
+        if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
             return Granted(doubt)
-        if lack_of(model, seed) in (Lack.CAPACITY, Lack.ADDRESS):
+        if lack_of(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
             return Wait(doubt)
         return by_policy(model, doubt, act.since, now)
-    view, report = model.view(seed.name), copies.copy_report(model, seed)
+    view, report = model.member_view(seed.name), copies.copy_report(model, seed)
     answers = [
         answer
         for answer in (view.latest, report)
@@ -361,11 +371,11 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         if now < (retry_at := restored_at + settings.restore.not_again):
             return Wait(Reason(Code.LOST_AGAIN), retry_at)
     reason = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
-    if reason is None and (strays := model.strays()):
+    if reason is None and (strays := model.stray_tasks()):
         # Each is stopped, unless it has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
     if reason is None and (lost := recently_lost(model, now)):
-        until = max(model.lost_at[member.name] for member in lost) + reseed_timeout(model)
+        until = max(model.member_lost_at[member.name] for member in lost) + reseed_timeout(model)
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
     if reason is None and (missing := missing_backups(model)):
         reason = Reason(Code.BACKUPS_MISSING, said=missing)
@@ -381,10 +391,12 @@ def may_restore_over_living(model: Model, now: float) -> Verdict:
         return Wait(other)
     if busy := budget(model, now).busy:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))
-    rollback, view = model.restore_prepared(), model.backups
-    requested_at = rollback.saving_since if rollback is not None else None
+    rollback, view = model.pending_rollback(), model.backups
+    requested_at = rollback.undo_requested_at if rollback is not None else None
     recent = (
-        requested_at is not None and view.last_begun is not None and view.last_begun >= requested_at
+        requested_at is not None
+        and view.last_started_at is not None
+        and view.last_started_at >= requested_at
     )
     if recent and view.last is not None and view.last.cluster_id == model.record.cluster_id:
         return Granted()

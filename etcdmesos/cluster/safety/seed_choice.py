@@ -32,7 +32,7 @@ _THE_LOG = "the change log"
 def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant the seed if no reachable copy is newer, or the operator has named the source."""
     reseed = _reseed(model)
-    if reseed.living:
+    if reseed.cluster_was_serving:
         return Wait(Reason(Code.BACKING_UP_FIRST)) if reseed.undo_pending else Granted()
     if act.member.corrupt and not reseed.member and reseed.point is None:
         return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
@@ -46,7 +46,9 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
     # This wait is already over unless another scheduler began the reseed.
-    if not reseed.by_operator and (wait := wait_for_unread_backups(model, model.mesos.since, now)):
+    if not reseed.by_operator and (
+        wait := wait_for_unread_backups(model, model.mesos.subscribed_at, now)
+    ):
         return wait
     if backup is None:
         doubt = _possibly_newer_copy(model, act)
@@ -56,7 +58,7 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
         doubt = Reason(code, backup=backup.name, revision=promised)
         if backup_revision:
             return Wait(unreadable_copy(model, None) or doubt)
-    verdict = Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
+    verdict = Granted() if doubt is None else by_policy(model, doubt, model.reseed_view.since, now)
     return verdict if isinstance(verdict, Wait) else _wait_for_missing_data(model, now) or verdict
 
 
@@ -88,16 +90,18 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     search = change_log.search_for(model, act.member)
     if search is None:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
-    if search.found.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
-        return Wait(Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.found.last))
+    if search.continuation.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
+        return Wait(
+            Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.continuation.last)
+        )
     if change_log.is_complete(model, search):
         return Granted()
     doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
-    if change_log.last_revision(model) > search.found.last and not reseed.member:
+    if change_log.last_revision(model) > search.continuation.last and not reseed.member:
         return Wait(unreadable_copy(model, search) or doubt)
     if search.failure and reseed.by_operator:
         return Granted()
-    return by_policy(model, doubt, model.reseeding.since, now)
+    return by_policy(model, doubt, model.reseed_view.since, now)
 
 
 def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
@@ -111,14 +115,18 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
             kept=unread.survivor_revision,
             said=unread.failure,
         )
-    if search is None or not search.failure or change_log.last_revision(model) <= search.found.last:
+    if (
+        search is None
+        or not search.failure
+        or change_log.last_revision(model) <= search.continuation.last
+    ):
         return None
     return Reason(
         Code.NEWER_COPY_UNREADABLE,
         holder=_THE_LOG,
         has=change_log.last_revision(model),
         member=search.member,
-        kept=search.found.last,
+        kept=search.continuation.last,
         said=search.failure,
     )
 
@@ -167,8 +175,8 @@ def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
 
 def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     """Yield (revision, holder) for each reachable copy with writes that the snapshot lacks."""
-    members = (copies.of_member(model, m) for m in reachable_members(model) if m != act.member)
-    for copy in (*members, *copies.of_strays(model)):
+    members = (copies.copy_of_member(model, m) for m in reachable_members(model) if m != act.member)
+    for copy in (*members, *copies.copies_of_strays(model)):
         if copy.revision > act.snapshot.revision:
             yield copy.revision, copy.holder
     for other in _candidates_ahead(model, act):
@@ -177,8 +185,8 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
         if term and revision > _shared_revision(act.snapshot, term):
             yield revision, other.member.name
     search = change_log.search_for(model, act.member)
-    if search is not None and search.found.last > act.snapshot.committed:
-        yield search.found.last, _THE_LOG
+    if search is not None and search.continuation.last > act.snapshot.committed:
+        yield search.continuation.last, _THE_LOG
     for origin in model.record.recoveries:
         # A new member has nothing until the leader has sent it the data.
         if origin.generation == model.record.generation and origin.revision > act.snapshot.revision:
@@ -196,7 +204,7 @@ def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
     report = last_report(model, member)
     if report is None or report.standing not in STOPPED or not report.commit_index:
         return member.name in _reseed(model).failed_seeds
-    if copies.of_member(model, member).revision > act.snapshot.revision:
+    if copies.copy_of_member(model, member).revision > act.snapshot.revision:
         return False
     snapshot = report.complete_snapshot
     included = snapshot is not None and snapshot.revision <= _shared_revision(
@@ -234,8 +242,8 @@ def recently_lost(model: Model, now: float) -> list[Member]:
         member
         for member in voters(model.record)
         if member not in reachable
-        and model.lost_at.get(member.name, since) > since
-        and (has_data(model, member) or not model.ended(member))
+        and model.member_lost_at.get(member.name, since) > since
+        and (has_data(model, member) or not model.has_exited(member))
     ]
 
 

@@ -58,26 +58,26 @@ class BackupRun:
     stage: BackupStage = BackupStage.OPENING
     member: str
     task_id: str
-    floor: int
+    min_revision: int
     """The lowest acceptable revision of the snapshot.
 
     That is the newest revision that clients may have seen or, for a survivor, its own.
     """
     survivor: Survivor | None = None
     """The survivor whose snapshot is sent; None for a snapshot of a running member."""
-    ends_at: float
+    deadline: float
     """When the backup times out."""
     name: str = ""
     taken_at: float = 0.0
     """When the backup began (Unix time)."""
-    way: UploadTarget | None = field(default=None, repr=False)
+    upload_target: UploadTarget | None = field(default=None, repr=False)
     """Where and how the executor uploads the snapshot."""
-    order_at: float = 0.0
+    send_command_at: float = 0.0
     """When to send the backup command to the executor, or repeat it."""
-    heard_at: float = 0.0
+    last_activity_at: float = 0.0
     """When the backup last showed progress, such as a report from the executor."""
     report: BackupReport | None = None
-    second: bool = False
+    is_token_retry: bool = False
     """Whether this is the second try, after etcd refused the token."""
     users: Users | None = None
     """etcd's users, as the change log's follower saw them when the backup began."""
@@ -93,7 +93,7 @@ class BackupRun:
     """The view's `before_restore` when this backup began."""
 
     @property
-    def of_leftover(self) -> bool:
+    def is_of_leftover(self) -> bool:
         """Return whether the backup saves the data of a former member."""
         return self.survivor is not None and self.survivor.leftover
 
@@ -110,13 +110,13 @@ class BackupView:
     catalogue: Catalogue | None = None
     """The list of backups as last read, plus this scheduler's later changes; None until it is
     read."""
-    look_at: float = 0.0
+    next_list_at: float = 0.0
     """When to read the list of backups again."""
     run: BackupRun | None = None
-    called_off: tuple[str, str] | None = None
+    pending_cancel: tuple[str, str] | None = None
     """The task ID and the name of a failed backup whose executor has yet to be told to cancel
     it."""
-    asked: bool = False
+    requested: bool = False
     """Whether a backup was requested, and so starts even if none is due."""
     reason: str = ""
     """Why the next complete backup was requested; "" if it was not."""
@@ -124,35 +124,35 @@ class BackupView:
     """Whether the next complete backup was requested for a restore of some keys."""
     requests: frozenset[int] = frozenset()
     """The numbers of the operators' requests that are waiting for a backup to end."""
-    refused_at: float | None = None
+    token_refused_at: float | None = None
     """When etcd refused the token of the last backup; the next one waits for a new token."""
     survivor: Survivor | None = None
     """The survivor whose snapshot is uploaded before any other backup.  It is tried once."""
-    preceding: tuple[str, float] | None = None
+    waiting_removal: tuple[str, float] | None = None
     """The name of the member whose removal waits for a backup, and since when it has waited."""
     wanted_since: float | None = None
     """Since when the next backup has waited for a comparison of the members' data."""
-    opened_at: float | None = None
+    upload_prepared_at: float | None = None
     """When the target was last prepared; None if it never was."""
     due_at: float = 0.0
     """When the next backup is due."""
-    tidying: str = ""
+    deletion_failure: str = ""
     """Why the last deletion of an old backup failed; "" if it did not."""
     failures: int = 0
     """How many backups have failed in a row."""
     failure: str = ""
     """Why the last backup failed."""
-    avoided: Mapping[str, float] = {}
+    avoided_until: Mapping[str, float] = {}
     """Until when to prefer others to a member whose last upload failed, by member name."""
     last: Manifest | None = None
     """The last complete backup that this scheduler took, while the target has it."""
-    last_begun: float | None = None
+    last_started_at: float | None = None
     """When `last` began, on the monotonic clock; None if that is unknown."""
-    last_ended: float | None = None
+    last_completed_at: float | None = None
     """When `last` was completed, on the same clock."""
-    taken: int = 0
+    completed_count: int = 0
     """How many backups have been completed since this scheduler started."""
-    failed: int = 0
+    failed_count: int = 0
     """How many backups have failed since this scheduler started."""
 
 
@@ -166,13 +166,13 @@ class EndingsView:
 
     unended: tuple[Manifest, ...] = ()
     """The newest backup of each timeline that never ended, in the last list of backups."""
-    noted: frozenset[str] = frozenset()
+    ended_origins: frozenset[str] = frozenset()
     """The origins that were uninstalled or forgotten, according to the record store."""
-    marked: frozenset[str] = frozenset()
+    marked_origins: frozenset[str] = frozenset()
     """The origins that this scheduler has marked as ended at the target."""
-    looking_since: float | None = None
+    reading_since: float | None = None
     """When this scheduler began to read the target for a bootstrap; None if it never did."""
-    mark_by: float | None = None
+    marker_deadline: float | None = None
     """Until when an uninstall or a forget waits for this cluster's end marker to be stored."""
 
 

@@ -31,7 +31,7 @@ class Closure:
     """The cluster stopped at this revision.  The value is 0 until writes have stopped."""
 
     @property
-    def closed_at(self) -> int:
+    def closed_revision(self) -> int:
         """Return the revision at which to mark the change log as closed, or 0 for no mark."""
         return self.revision if self.stage in (ClosureStage.STORING, ClosureStage.CLOSED) else 0
 

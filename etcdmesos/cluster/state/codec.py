@@ -16,15 +16,15 @@ from cattrs.gen import make_dict_unstructure_fn, override
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.record import (
     SCHEMA,
+    FormerMemberVolume,
     Leftover,
-    LeftVolume,
     Member,
     Record,
     RecordedTask,
     Rollout,
 )
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded
-from etcdmesos.cluster.state.restore import NO_DETAILS, Restored, RestorePoint
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, SeedSnapshot
+from etcdmesos.cluster.state.restore import NO_DETAILS, CompletedRestore, RestorePoint
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.mesos import json_text
 
@@ -36,7 +36,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
     Rollout: ("without_backup",),
     Source: ("at", "without_leased"),
     RestorePoint: ("moment", "closed", "caveat", "without_leased", "without_alarms"),
-    Chosen: ("last_index", "last_term", "tail"),
+    SeedSnapshot: ("last_index", "last_term", "tail"),
     Reseed: (
         "point",
         "before",
@@ -47,9 +47,9 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "details",
     ),
     Leftover: ("tail",),
-    LeftVolume: ("disposable",),
-    Reseeded: ("backup", "survivor_revision", "log_fault", "unacknowledged"),
-    Restored: ("before", "former", "unacknowledged", "details"),
+    FormerMemberVolume: ("disposable",),
+    CompletedReseed: ("backup", "survivor_revision", "log_fault", "unacknowledged"),
+    CompletedRestore: ("before", "former", "unacknowledged", "details"),
     Record: (
         "move",
         "left_outside",

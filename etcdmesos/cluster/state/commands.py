@@ -16,9 +16,9 @@ from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Request
-from etcdmesos.backups.source import Source, last_parts
+from etcdmesos.backups.source import Source, names_from_addresses
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.certificates.contents import Contents
+from etcdmesos.certificates.contents import CertificateContents
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
@@ -51,7 +51,7 @@ class ReadMasterState(Paced):
     """Read the master's agents and the frameworks of our name.  Ends in MasterStateRead."""
 
     subscription: int
-    """The number of the current subscription (`MesosLink.number`)."""
+    """The number of the current subscription (`MesosLink.subscription_number`)."""
 
 
 @frozen(kw_only=True)
@@ -340,7 +340,7 @@ class SignCertificate(Command):
     task_id: str
     public_key: str
     """The key in PEM, as the executor sent it."""
-    contents: Contents
+    contents: CertificateContents
 
 
 # Backups
@@ -517,13 +517,13 @@ class CheckBackup(Paced):
     def request(self) -> Request:
         """Return the request that selects the backup in the repository that `source` names."""
         return Request(
-            source=self.source.there,
+            source=self.source.within_folder,
             origin=self.origin,
             owner=self.owner,
             any_owner=not self.source.own,
-            refused=last_parts(self.refused),
+            refused=names_from_addresses(self.refused),
             with_log=self.with_log,
-            living=self.living,
+            into_running_cluster=self.living,
         )
 
 

@@ -17,7 +17,7 @@ from typing import Protocol
 import attrs
 from attrs import frozen
 
-from etcdmesos.mesos.json_text import legible
+from etcdmesos.mesos.json_text import replace_surrogates
 
 
 class Operator(enum.Enum):
@@ -106,7 +106,7 @@ class Constraint:
         return agent.attributes.get(self.field) if read is None else read(agent) or None
 
     @property
-    def lasting(self) -> bool:
+    def rejection_is_final(self) -> bool:
         """Return whether a rejected agent stays rejected when more members are added."""
         return self.operator is not Operator.GROUP_BY
 
@@ -195,7 +195,7 @@ def first_violated(
     With `more_to_come`, a constraint counts only if further members cannot satisfy it.
     """
     for constraint in constraints:
-        if more_to_come and not constraint.lasting:
+        if more_to_come and not constraint.rejection_is_final:
             placed_values: Sequence[str | None] = ()
         else:
             placed_values = [constraint.value_of(member) for member in placed]
@@ -209,7 +209,7 @@ def is_region_aware(constraints: Sequence[Constraint]) -> bool:
     return any(constraint.field == "@region" for constraint in constraints)
 
 
-def tally(by_agent: Mapping[str, str]) -> str:
+def describe_exclusions(by_agent: Mapping[str, str]) -> str:
     """Describe how many agents each constraint excludes, given the constraint for each agent."""
     counts = sorted(Counter(by_agent.values()).items())
     parts = [f"{count} by {constraint}" for constraint, count in counts]
@@ -231,7 +231,7 @@ def parse(text: str) -> tuple[Constraint, ...]:
         return ()
     rows = _json_rows(text) if text.startswith("[") else _short_rows(text)
     # Escape invalid UTF-8 as in agents' attributes, so that equal bytes match.
-    return tuple(_parse_row(row) for row in legible(rows))
+    return tuple(_parse_row(row) for row in replace_surrogates(rows))
 
 
 def _json_rows(text: str) -> list[list[str]]:

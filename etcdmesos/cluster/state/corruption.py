@@ -25,17 +25,17 @@ class ComparisonView:
     """The schedule and the results of comparing the hashes of the members' data."""
 
     due_at: float = 0.0
-    asked_at: float = -math.inf
+    started_at: float = -math.inf
     """When the last comparison began."""
-    tried_at: float = -math.inf
+    last_attempt_at: float = -math.inf
     """When the last finished comparison began, whether or not it had a result."""
     failure: str = ""
     """Why that comparison had no result, or "" if it had one."""
-    repeats: int = 0
+    inconclusive_count: int = 0
     """How many comparisons in a row were inconclusive."""
-    last: Comparison = field(factory=Comparison)
+    last_result: Comparison = field(factory=Comparison)
     """The last result."""
-    last_asked_at: float = -math.inf
+    last_result_started_at: float = -math.inf
     """When the comparison with that result began."""
     cluster_id: str = ""
     """The ID of the cluster that the last result is about."""
@@ -43,13 +43,13 @@ class ComparisonView:
     """The members that differed from the majority in the last result, for the second time."""
     verified: Mapping[str, tuple[int, float]] = {}
     """The revision and the time at which each member last agreed with a majority, by name."""
-    stored: DataHash | None = None
+    stored_hash: DataHash | None = None
     """The majority's hash that was last stored in the change log."""
     omitted: Mapping[str, Omission] = {}
     """The voters that have no verdict in the last result, by name."""
-    split: bool = False
+    no_majority: bool = False
     """Whether members differed, and no majority agreed, in two comparisons in a row."""
-    watched: tuple[tuple[Alarm, ...], tuple[str, ...]] | None = None
+    repair_state: tuple[tuple[Alarm, ...], tuple[str, ...]] | None = None
     """While corruption is being repaired: the CORRUPT alarms, and the serving voters."""
-    changed_at: float = 0.0
-    """When `watched` last changed."""
+    repair_state_changed_at: float = 0.0
+    """When `repair_state` last changed."""

@@ -36,9 +36,9 @@ class DefragRun:
     """The history before this revision is deleted; 0 in an early run."""
     early: bool = False
     """Whether the run began before the quota was reached.  It then only reclaims free pages."""
-    left: tuple[str, ...]
+    remaining: tuple[str, ...]
     """The names of the members that have yet to be defragmented."""
-    since: float
+    last_step_at: float
     """When the last step ended."""
     done: tuple[Defragmented, ...] = ()
     disarmed: tuple[Alarm, ...] = ()
@@ -47,6 +47,6 @@ class DefragRun:
     failed: bool = False
 
     @property
-    def under_way(self) -> bool:
+    def in_progress(self) -> bool:
         """Return whether the run is still in progress."""
         return self.outcome is None

@@ -27,7 +27,7 @@ FAST_INTERVALS = 3
 class Disk:
     """The recent fsyncs of one member."""
 
-    read_at: float = 0.0
+    next_read_at: float = 0.0
     """When to read the totals again."""
     totals: Fsyncs | None = None
     intervals: tuple[Fsyncs, ...] = ()
@@ -35,9 +35,9 @@ class Disk:
     slow: bool = False
     """Whether the disk became slow, and has not been fast since."""
 
-    def seeing(self, totals: Fsyncs, now: float) -> Self:
+    def with_reading(self, totals: Fsyncs, now: float) -> Self:
         """Return the disk's state after a new reading of etcd's fsync totals."""
-        disk = evolve(self, read_at=now + READ_INTERVAL_SECONDS, totals=totals)
+        disk = evolve(self, next_read_at=now + READ_INTERVAL_SECONDS, totals=totals)
         before = self.totals
         if before is None:
             return disk

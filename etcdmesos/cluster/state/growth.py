@@ -29,7 +29,7 @@ class Growth:
 
     samples: tuple[Sample, ...] = ()
 
-    def seeing(self, in_use: int, now: float) -> Self:
+    def with_sample(self, in_use: int, now: float) -> Self:
         """Return the samples after a probe found `in_use` bytes, unless the last is too recent."""
         if self.samples and now < self.samples[-1].at + SAMPLE_INTERVAL_SECONDS:
             return self

@@ -14,11 +14,11 @@ class LeftoverView:
     report: Report | None = None
     sent_at: float | None = None
     """When the current command was last sent to the executor, or None if it never was."""
-    holds: int = 0
+    unconfirmed_holds: int = 0
     """How many commands to stop etcd the executor has not confirmed."""
     ended_at: float = 0.0
     """When this scheduler saw the task exit."""
-    ask_at: float = 0.0
+    reconcile_at: float = 0.0
     """When to ask Mesos for the task's state."""
     upload_at: float = 0.0
     """The earliest time for the next attempt to upload the leftover's snapshot."""

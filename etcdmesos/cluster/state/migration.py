@@ -13,7 +13,7 @@ from etcdmesos.etcd.members import FoundCluster
 
 
 @frozen(kw_only=True)
-class Outside:
+class ExternalUrls:
     """An external member has these addresses instead of a task."""
 
     peer_urls: tuple[str, ...]
@@ -41,7 +41,7 @@ class Invitation:
 
 
 @frozen(kw_only=True)
-class LeftOutside:
+class RemovedExternalMember:
     """This external member was removed from the cluster, so the operator may stop it."""
 
     name: str
@@ -62,7 +62,7 @@ class Move:
 class AdoptionView:
     """The last inspection of the external cluster that -adopt names.  It is not saved."""
 
-    found: FoundCluster | None = None
+    found_cluster: FoundCluster | None = None
     found_at: float = 0.0
     failure: str = ""
     """Why the cluster was not found."""

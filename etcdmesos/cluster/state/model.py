@@ -24,11 +24,17 @@ from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.corruption import ComparisonView
 from etcdmesos.cluster.state.defrag import DefragRun
 from etcdmesos.cluster.state.disk import Disk
-from etcdmesos.cluster.state.elections import Terms
+from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.leftovers import LeftoverView
 from etcdmesos.cluster.state.migration import AdoptionView
-from etcdmesos.cluster.state.placement import AgentFailures, Attempts, OfferSearch, Place, Shortage
+from etcdmesos.cluster.state.placement import (
+    AddAttempts,
+    AgentFailures,
+    OfferSearch,
+    Placement,
+    Shortage,
+)
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
@@ -43,7 +49,7 @@ from etcdmesos.statemachine.context import Stateful, StepContext
 
 V = TypeVar("V")
 
-TAKES_ORDERS = (TaskState.STARTING, TaskState.RUNNING)
+EXECUTOR_RUNNING_STATES = (TaskState.STARTING, TaskState.RUNNING)
 """In these task states, an executor is running and can receive commands."""
 
 
@@ -70,17 +76,17 @@ class StoreLink:
 
     loaded: bool = False
     """Whether the record in the model is the stored one."""
-    stale: bool = False
+    read_is_stale: bool = False
     """Whether the read in progress began before this scheduler led, and so may be out of date."""
     unreadable: bool = False
     """Whether the stored record is unreadable, and the operator has allowed putting it aside."""
     rebuilding: bool = False
     """Whether there is no usable record, and the operator has allowed rebuilding it."""
-    load_at: float = 0.0
+    next_load_at: float = 0.0
     """When to read the record next."""
     reason: str = ""
     """Why the record is not loaded."""
-    doubtful: bool = False
+    epoch_claim_failed: bool = False
     """Whether the save that claims our epoch failed.  If so, a stored record with that epoch may be
     another scheduler's."""
     saves_failed: int = 0
@@ -91,12 +97,12 @@ class StoreLink:
 class MesosLink:
     """Our subscription to the Mesos master, and the timers of the calls that depend on it."""
 
-    number: int = 0
+    subscription_number: int = 0
     """Increases with each subscription, so that replies for an earlier one can be ignored."""
     subscribed: bool = False
-    since: float = 0.0
+    subscribed_at: float = 0.0
     """When we subscribed."""
-    removed: bool = False
+    framework_removed: bool = False
     """Whether the master has removed our framework, and with it every task."""
     subscribe_at: float = 0.0
     """The earliest time for the next attempt to subscribe."""
@@ -111,32 +117,32 @@ class MesosLink:
     """The master's address, as host:port."""
     reason: str = ""
     """Why there is no subscription."""
-    unaccounted: frozenset[str] = frozenset()
+    unreconciled_tasks: frozenset[str] = frozenset()
     """The IDs of tasks whose state we still have to learn from Mesos in this subscription."""
-    unacknowledged: Mapping[str, TaskStatus] = {}
+    unacknowledged_updates: Mapping[str, TaskStatus] = {}
     """The status updates that arrived while this scheduler could not change the record, by UUID.
 
     They are acknowledged once it can.  Until then, Mesos would resend them to the next scheduler.
     """
     reconcile_at: float = 0.0
-    """When to ask Mesos about the tasks in `unaccounted` (explicit reconciliation)."""
+    """When to ask Mesos about the tasks in `unreconciled_tasks` (explicit reconciliation)."""
     reconcile_wait: float = 0.0
     """The current delay between explicit reconciliations."""
     reconcile_all_at: float = 0.0
     """When to ask Mesos about all tasks (implicit reconciliation)."""
-    reconcile_away_at: float = 0.0
+    reconcile_unreachable_at: float = 0.0
     """When to ask Mesos again about the record's unreachable tasks."""
-    reconcile_away_wait: float = 0.0
+    reconcile_unreachable_wait: float = 0.0
     """The current delay between those requests."""
-    state: MasterState | None = None
+    master_state: MasterState | None = None
     """The master's state as last read in this subscription."""
     record_check_until: float | None = None
     """When the check for an outdated record times out, or None before the check starts."""
     read_state_at: float = 0.0
     """The earliest time to read the master's state again."""
-    state_wait: float = 0.0
+    read_state_wait: float = 0.0
     """The last delay between two reads of the master's state, or 0 if there was none."""
-    ask_why_at: float | None = None
+    diagnose_placement_at: float | None = None
     """When to read the master's state in order to explain why no agent has room for a member.
 
     The value is None while no member needs an agent.
@@ -146,14 +152,16 @@ class MesosLink:
     suppress_at: float = 0.0
     """When to suppress or revive offers again, after a failed attempt."""
 
-    def asking_for(self, task_ids: Iterable[str], now: float) -> Self:
+    def with_reconcile_due(self, task_ids: Iterable[str], now: float) -> Self:
         """Return this link with a reconciliation of these tasks due at `now`."""
-        return evolve(self, unaccounted=self.unaccounted.union(task_ids), reconcile_at=now)
+        return evolve(
+            self, unreconciled_tasks=self.unreconciled_tasks.union(task_ids), reconcile_at=now
+        )
 
 
 @frozen(kw_only=True)
 class HeldOffer:
-    """An offer that we have neither used nor declined.  It arrived at `since`."""
+    """An offer that we have neither used nor declined.  It arrived at `subscribed_at`."""
 
     offer: Offer
     since: float
@@ -166,7 +174,7 @@ class MemberView:
     latest: MemberHealth | None = None
     """The status from the last successful probe, which arrived at `latest_at`."""
     latest_at: float = 0.0
-    moved_at: float = 0.0
+    applied_changed_at: float = 0.0
     """When the member's applied index last changed, or the member answered after a silence."""
     previous: MemberHealth | None = None
     """The status before `latest`."""
@@ -178,7 +186,7 @@ class MemberView:
     """Why the last probe failed."""
     refusal: str = ""
     """The member's error if it refuses to report its status.  It is alive, but no more is known."""
-    probe_at: float = 0.0
+    next_probe_at: float = 0.0
     """When to probe the member next."""
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
@@ -191,39 +199,39 @@ NEVER_PROBED = MemberView()
 class ProgressView:
     """The results of the write probe, which tests whether a quorum commits writes."""
 
-    made_at: float | None = None
+    committed_at: float | None = None
     """When the probe last succeeded, or None if it never has."""
-    lost_at: float = -1.0
+    quorum_lost_at: float = -1.0
     """When too many members had exited for a quorum.  Earlier successes no longer count."""
     failing_since: float | None = None
     failure: str = ""
-    probe_at: float = 0.0
+    next_probe_at: float = 0.0
     tries: int = 0
     """Selects the member to probe.  It increases after each failure, so that another is tried."""
-    made_by: str = ""
+    committed_via: str = ""
     """The member through which the last write was committed."""
     user_token: str = field(default="", repr=False)
     """The etcd authentication token that was used for that write."""
 
 
 @frozen(kw_only=True)
-class KillAsked:
+class PendingKill:
     """A task that Mesos was asked to kill, and when to repeat the request."""
 
     agent_id: str
     executor_id: str
-    again_at: float = 0.0
+    retry_at: float = 0.0
 
 
 @frozen(kw_only=True)
-class Questioned:
+class DescribeRequests:
     """How often an executor was asked to describe its copy of the data, and when to ask again."""
 
-    times: int = 0
-    again_at: float = 0.0
+    count: int = 0
+    retry_at: float = 0.0
 
 
-QUESTIONS = 2
+MAX_DESCRIBE_REQUESTS = 2
 """An executor that ignores this many requests is assumed to be of an earlier version."""
 
 
@@ -232,9 +240,9 @@ class RestartView:
     """The restarts of one member with its own data."""
 
     tries: int = 0
-    at: float = 0.0
+    restarted_at: float = 0.0
     """When the member was last restarted."""
-    again_at: float = 0.0
+    retry_at: float = 0.0
     """The earliest time for the next restart."""
     planned: bool = False
     """Whether the scheduler had stopped the member for that restart."""
@@ -243,7 +251,7 @@ class RestartView:
 
 
 @frozen(kw_only=True)
-class Look:
+class DataSearch:
     """The repeated search for a member's data, after an executor did not find it."""
 
     since: float
@@ -258,13 +266,13 @@ class Look:
 class MembershipView:
     """etcd's member list, and the attempts at the membership change that is in progress."""
 
-    listing: MemberList | None = None
+    member_list: MemberList | None = None
     """The member list since the last change, confirmed by a quorum.  None means it must be read."""
     cluster_version: str = ""
     """etcd's cluster version, which came with the last list; "" if it is not known."""
-    look_at: float = 0.0
+    next_list_at: float = 0.0
     """When to read the list again, even if nothing was changed."""
-    ask_at: float = 0.0
+    next_request_at: float = 0.0
     """The earliest time for the next request."""
     failures: int = 0
     """How many attempts in a row at the current change failed or got no answer."""
@@ -276,7 +284,7 @@ class MembershipView:
 
 
 @frozen(kw_only=True)
-class HandoverView:
+class LeaderTransferView:
     """The transfer of etcd's leadership to another member."""
 
     member: str = ""
@@ -292,26 +300,26 @@ class MaintenanceView:
 
     schedule: tuple[MachineWindow, ...] = ()
     """The maintenance schedule as last read."""
-    schedule_at: float = 0.0
+    schedule_read_at: float = 0.0
     """When the schedule was last read."""
     inverse_offers: Mapping[str, InverseOffer] = {}
     """Mesos' requests that our tasks leave an agent, by offer ID."""
-    read_at: float = 0.0
+    next_read_at: float = 0.0
     """When to read the schedule again."""
-    doubtful_since: float = 0.0
+    inverse_offers_voided_at: float = 0.0
     """When inverse offers last became invalid.  Mesos may be about to send them again."""
 
 
 @frozen(kw_only=True)
 class QuorumWatch:
-    """A loss of quorum that this scheduler has observed continuously from `since` on."""
+    """A loss of quorum that this scheduler has observed continuously from `subscribed_at` on."""
 
     since: float
     seen_at: float
     """When the scheduler last saw that quorum is still lost."""
-    reached_since: float | None = None
+    reachable_since: float | None = None
     """Since when some member has been continuously reachable, or None while none is."""
-    majority_since: float | None = None
+    majority_reachable_since: float | None = None
     """Since when the executors of a majority have been reachable; None while they are not."""
 
     @property
@@ -321,17 +329,17 @@ class QuorumWatch:
         If a partition hid all members, the count restarts when the first one is reachable again,
         because the others may be about to return too.
         """
-        return self.since if self.reached_since is None else self.reached_since
+        return self.since if self.reachable_since is None else self.reachable_since
 
 
 @frozen(kw_only=True)
-class OrderSent:
+class SentCommand:
     """The last command to an executor, and when to repeat it if there is no answer."""
 
-    order: Order
+    command: Order
     since: float
     """When the command was first sent."""
-    again_at: float
+    retry_at: float
 
 
 @frozen(kw_only=True)
@@ -343,10 +351,10 @@ class ReseedView:
     since: float = 0.0
     """Since when this scheduler has continuously observed that stage."""
     seen_at: float = 0.0
-    """When the scheduler last checked the stage.  A long gap restarts `since`."""
-    sent: Mapping[str, OrderSent] = {}
+    """When the scheduler last checked the stage.  A long gap restarts `subscribed_at`."""
+    sent_commands: Mapping[str, SentCommand] = {}
     """The last command to each executor, by task ID."""
-    uploaded: str = ""
+    uploaded_undo: str = ""
     """The name of the undo backup that was verified in this stage."""
     upload_failure: str = ""
     """Why the upload of the undo backup failed."""
@@ -363,11 +371,11 @@ class OperatorTask:
     """Why the last attempt failed."""
     tries: int = 0
     """Selects the member to ask for etcd's member list, so that each attempt asks another."""
-    read: frozenset[str] = frozenset()
+    members_read: frozenset[str] = frozenset()
     """The members whose data has been read for a rebuild of the record."""
-    read_at: float = 0.0
-    """When `read` last changed."""
-    forgetting: bool = False
+    members_read_at: float = 0.0
+    """When `members_read` last changed."""
+    forget_requested: bool = False
     """Whether the operator has asked for the record to be put aside."""
 
 
@@ -385,7 +393,7 @@ class Model(Stateful):
 
     settings: Settings
     """The settings that are in effect."""
-    flags: Settings | None = None
+    flag_settings: Settings | None = None
     """The settings from the command line, while `settings` has earlier ones to undo a rollout.
 
     Otherwise the value is None.
@@ -398,10 +406,10 @@ class Model(Stateful):
     store: StoreLink = StoreLink()
     schedulers: tuple[Contender, ...] = ()
     """The active scheduler, then the standbys; empty if unknown.  No decision depends on it."""
-    exposure: str = ""
+    record_exposure: str = ""
     """Why the record could not be protected from other users of ZooKeeper; "" if it is
     protected."""
-    uncertified: str = ""
+    certificate_failure: str = ""
     """Why the last certificate request from a member failed."""
     certificates: Mapping[str, CertificateView] = {}
     """What each executor has reported about its certificates, by task ID."""
@@ -409,7 +417,7 @@ class Model(Stateful):
     offers: Mapping[str, HeldOffer] = {}
     """The offers that we hold, by offer ID."""
     offer_search: OfferSearch = field(factory=OfferSearch)
-    unreturned: Mapping[str, float] = {}
+    offers_to_decline: Mapping[str, float] = {}
     """When to decline each offer that we failed to accept or decline, by offer ID.
 
     Until then, the master still counts the offer as ours.
@@ -417,68 +425,68 @@ class Model(Stateful):
     bootstrap: BootstrapView = field(factory=BootstrapView)
     tasks: Mapping[str, TaskStatus] = {}
     """The last status of every known task, by task ID."""
-    views: Mapping[str, MemberView] = {}
+    member_views: Mapping[str, MemberView] = {}
     """The results of probing each member, by member name."""
-    progress: ProgressView = ProgressView()
+    write_probe: ProgressView = ProgressView()
     availability: Availability = field(factory=Availability)
-    terms: Terms = field(factory=Terms)
+    terms: TermHistory = field(factory=TermHistory)
     membership: MembershipView = MembershipView()
-    handover: HandoverView = HandoverView()
-    slow_leader_relieved_at: float | None = None
+    leader_transfer: LeaderTransferView = LeaderTransferView()
+    slow_leader_transfer_at: float | None = None
     """When an etcd leader was last asked to transfer its leadership because its disk is slow."""
     maintenance: MaintenanceView = MaintenanceView()
-    places: Mapping[str, Place] = {}
+    placements: Mapping[str, Placement] = {}
     """The placement of each member that is being added, by name, while we hold its offers."""
-    out_of_reach: Mapping[str, float] = {}
+    unreachable_since: Mapping[str, float] = {}
     """Since when Mesos has not known whether a task is running, by task ID."""
     gone_agents: frozenset[str] = frozenset()
     """The IDs of agents that the operator has marked as permanently gone in Mesos."""
-    ask_for_gone_at: float = 0.0
+    check_gone_agents_at: float = 0.0
     """When to ask Mesos whether agents with former members' volumes have been marked as gone."""
-    abandoned: frozenset[str] = frozenset()
-    """The tasks in `out_of_reach` whose agent has unregistered.
+    tasks_of_unregistered_agents: frozenset[str] = frozenset()
+    """The tasks in `unreachable_since` whose agent has unregistered.
 
     Such an agent kills its tasks, but Mesos never reports that they have exited.
     """
-    apart_since: Mapping[str, float] = {}
+    disconnected_since: Mapping[str, float] = {}
     """Since when a voter has been disconnected from the serving quorum, by member name."""
     joining_since: Mapping[str, float] = {}
     """When the latest learner was launched or first seen, by member name.
 
     The entry stays after the learner is promoted.
     """
-    attempts: Attempts = field(factory=Attempts)
+    add_attempts: AddAttempts = field(factory=AddAttempts)
     """The failed attempts to add a member."""
     restarts: Mapping[str, RestartView] = {}
     """The restarts of each member with its own data, by member name."""
-    looks: Mapping[str, Look] = {}
+    data_searches: Mapping[str, DataSearch] = {}
     """The searches for missing data, by the name of the member or former member."""
-    turned_up_at: float = -math.inf
+    member_returned_at: float = -math.inf
     """When a member last returned after its data was missing, or it was declared dead."""
-    kills: Mapping[str, KillAsked] = {}
+    pending_kills: Mapping[str, PendingKill] = {}
     """The tasks that are being killed and are not yet known to be dead, by task ID."""
     copies: Mapping[str, CopyReport] = {}
     """Each executor's description of its copy of the data, by task ID."""
-    questioned: Mapping[str, Questioned] = {}
+    describe_requests: Mapping[str, DescribeRequests] = {}
     """The requests for such a description, by task ID."""
-    down: Mapping[str, tuple[Down, float]] = {}
+    etcd_down: Mapping[str, tuple[Down, float]] = {}
     """Why etcd is not running although its executor is, and since when, by task ID."""
-    lost_at: Mapping[str, float] = {}
+    member_lost_at: Mapping[str, float] = {}
     """When this scheduler saw a member exit or become unreachable, by member name.
 
     The entry is removed when the member answers again.
     """
-    unexpected: frozenset[str] = frozenset()
+    newer_than_record: frozenset[str] = frozenset()
     """The task IDs and volume owners that Mesos has shown and that are newer than the record.
 
     They suggest that the record is outdated.
     """
-    attempt_since: float = 0.0
+    start_attempt_since: float = 0.0
     """When this scheduler launched the first members, or took the cluster over.
 
     The members' start timeout counts from then, even after the bootstrap has ended.
     """
-    attempt_taken_over: bool = False
+    start_attempt_inherited: bool = False
     """Whether an earlier scheduler launched the first members.
 
     That scheduler may have died before it could save that a member had started.
@@ -487,7 +495,7 @@ class Model(Stateful):
     """The recent failures of launches or members that make us avoid an agent, by agent ID."""
     leftover_views: Mapping[str, LeftoverView] = {}
     """The observations of each leftover (a former member whose data is kept), by task ID."""
-    short_of: Mapping[str, Shortage] = {}
+    restart_shortages: Mapping[str, Shortage] = {}
     """Why its agent's last offer was not enough to restart a member with its data, by name."""
     revision_saved_at: float = 0.0
     """When `record.highest_revision` was last saved."""
@@ -501,7 +509,7 @@ class Model(Stateful):
     """The state of the change log's follower, which reads etcd's writes and stores them."""
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)
-    followed: tuple[int, str] | None = None
+    follower_caught_up_in: tuple[int, str] | None = None
     """The epoch and the cluster ID in which the follower has caught up with an etcd leader.
 
     From then on, this scheduler knows of the newest data at the backup target.
@@ -518,8 +526,8 @@ class Model(Stateful):
     """The current or last defragmentation."""
     quorum_watch: QuorumWatch | None = None
     """The current loss of quorum, or None if there is a quorum or that is unknown."""
-    reseeding: ReseedView = ReseedView()
-    restoring: RestoreView = field(factory=RestoreView)
+    reseed_view: ReseedView = ReseedView()
+    restore_view: RestoreView = field(factory=RestoreView)
     rollback: Rollback | None = None
     """The operator's last request to roll the running cluster back to a backup.
 
@@ -527,64 +535,66 @@ class Model(Stateful):
     """
     reports: Mapping[str, Report] = {}
     """The last report of each executor, by task ID."""
-    logs: Mapping[str, str] = {}
+    raft_log_problems: Mapping[str, str] = {}
     """Why etcd 3.7 could not start from a member's raft log ("" if it could), by task ID."""
-    check_log_at: Mapping[str, float] = {}
+    check_raft_log_at: Mapping[str, float] = {}
     """When to ask each executor to check its raft log, by task ID."""
-    ask_kept_at: float = 0.0
+    check_kept_data_at: float = 0.0
     """When to ask the executors which data they still keep from earlier reseeds."""
     counters: Counters = Counters()
 
     @property
-    def in_charge(self) -> bool:
+    def may_change_record(self) -> bool:
         """Return whether this scheduler may change the record: it leads, and has loaded it."""
         return self.leadership.held and self.store.loaded
 
     @property
-    def framework_is_over(self) -> bool:
+    def framework_uninstalled(self) -> bool:
         """Return whether an uninstall has removed the framework, so only the record is left."""
-        return self.record.uninstalling and (self.mesos.removed or not self.record.framework_id)
+        return self.record.uninstalling and (
+            self.mesos.framework_removed or not self.record.framework_id
+        )
 
-    def pause(self, now: float) -> Pause | None:
+    def active_pause(self, now: float) -> Pause | None:
         """Return the operator's pause, or None if there is none or it has expired."""
         pause = self.record.pause
         expired = pause is not None and pause.until and pause.until <= self.unix_time(now)
         return None if expired else pause
 
-    def view(self, member: str) -> MemberView:
+    def member_view(self, member: str) -> MemberView:
         """Return the probe results of the member with this name; empty if it was never probed."""
-        return self.views.get(member, NEVER_PROBED)
+        return self.member_views.get(member, NEVER_PROBED)
 
-    def agents_of_the_past(self) -> frozenset[str]:
+    def agents_with_former_members(self) -> frozenset[str]:
         """Return the IDs of agents that cannot take a member, as a former one may still run there.
 
         The set is empty if several members may share an agent.
         """
         if not self.settings.single_instance_per_agent:
             return frozenset()
-        agents_with_kills = frozenset(kill.agent_id for kill in self.kills.values())
-        return agents_with_kills.union(status.agent_id for status in self.strays().values())
+        agents_with_kills = frozenset(kill.agent_id for kill in self.pending_kills.values())
+        return agents_with_kills.union(status.agent_id for status in self.stray_tasks().values())
 
-    def strays(self) -> dict[str, TaskStatus]:
+    def stray_tasks(self) -> dict[str, TaskStatus]:
         """Return the running tasks that belong to no member and no leftover, by task ID."""
         return {
             task_id: status
             for task_id, status in self.tasks.items()
-            if status.state in ALIVE and self.record.holder(task_id) is None
+            if status.state in ALIVE and self.record.member_or_leftover_of_task(task_id) is None
         }
 
-    def awaits_description(self, task_id: str, now: float) -> bool:
+    def awaits_copy_report(self, task_id: str, now: float) -> bool:
         """Return whether the task's executor may still describe its copy of the data.
 
         That is so while it runs and has not answered, until the last request has timed out.
         """
-        requests = self.questioned.get(task_id, Questioned())
+        requests = self.describe_requests.get(task_id, DescribeRequests())
         status = self.tasks.get(task_id)
-        if task_id in self.copies or status is None or status.state not in TAKES_ORDERS:
+        if task_id in self.copies or status is None or status.state not in EXECUTOR_RUNNING_STATES:
             return False
-        return requests.times < QUESTIONS or now < requests.again_at
+        return requests.count < MAX_DESCRIBE_REQUESTS or now < requests.retry_at
 
-    def restore_prepared(self) -> Rollback | None:
+    def pending_rollback(self) -> Rollback | None:
         """Return the requested rollback while it is being prepared, or None.
 
         The preparation ends when it fails, or when members are stopped for the rollback.
@@ -597,21 +607,21 @@ class Model(Stateful):
         status = self.tasks.get(task_id)
         return status is not None and status.dead
 
-    def ending(self, member: Member) -> bool:
+    def is_being_killed(self, member: Member) -> bool:
         """Return whether a task of `member` is being killed."""
-        return any(task.id in self.kills for task in member.tasks)
+        return any(task.id in self.pending_kills for task in member.tasks)
 
     def reserved_offers(self) -> frozenset[str]:
         """Return the IDs of the offers that are held for members that are being added."""
         return frozenset(
-            offer_id for placement in self.places.values() for offer_id in placement.offer_ids
+            offer_id for placement in self.placements.values() for offer_id in placement.offer_ids
         )
 
     def unix_time(self, now: float) -> float:
         """Convert `now` from the controller's clock to Unix time, in whole seconds."""
         return float(round(self.settings.wall_clock + now))
 
-    def ended(self, member: Member) -> bool:
+    def has_exited(self, member: Member) -> bool:
         """Return whether `member` has had a task, and all its tasks are proven to have exited."""
         # A plain loop is faster than all(), and this runs many times per member in each step.
         for task in member.tasks:
@@ -669,20 +679,22 @@ def without(mapping: Mapping[str, V], *keys: str) -> dict[str, V]:
     return {k: v for k, v in mapping.items() if k not in keys}
 
 
-def still_known(
-    tasks: Mapping[str, TaskStatus], record: Record, former: int = 0
+def without_obsolete_tasks(
+    tasks: Mapping[str, TaskStatus], record: Record, keep_former: int = 0
 ) -> dict[str, TaskStatus]:
     """Return `tasks` without the dead ones that belong to no member of `record`.
 
-    The last `former` of those dead tasks are kept.
+    The last `keep_former` of those dead tasks are kept.
     """
     obsolete_ids = [
-        task_id for task_id, status in tasks.items() if status.dead and not record.owner(task_id)
+        task_id
+        for task_id, status in tasks.items()
+        if status.dead and not record.member_of_task(task_id)
     ]
-    return without(tasks, *obsolete_ids[: max(0, len(obsolete_ids) - former)])
+    return without(tasks, *obsolete_ids[: max(0, len(obsolete_ids) - keep_former)])
 
 
-def ended_on_record(record: Record) -> dict[str, TaskStatus]:
+def saved_final_statuses(record: Record) -> dict[str, TaskStatus]:
     """Return a final status for each task whose exit is saved in `record`, by task ID.
 
     An earlier scheduler may have seen the exit, so this one may have no status from Mesos.

@@ -13,11 +13,11 @@ from attrs import frozen
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.resources import Resource
-from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.asking import exponential_backoff
 
 
 @frozen(kw_only=True)
-class Place:
+class Placement:
     """The resources for one member, taken from one agent's offers."""
 
     offer_ids: tuple[str, ...]
@@ -37,7 +37,7 @@ class Place:
     """This is the member's volume or the disk to create it on, or None for data in the sandbox."""
 
 
-class Lack(enum.Enum):
+class ShortageKind(enum.Enum):
     """What a member's agent may lack for restarting the member, although it makes offers."""
 
     CAPACITY = "capacity"
@@ -52,7 +52,7 @@ class Lack(enum.Enum):
 class Shortage:
     """A shortage keeps a member from restarting with its data."""
 
-    lack: Lack
+    lack: ShortageKind
     text: str
     """The details are for operators.  No decision depends on them."""
 
@@ -90,7 +90,7 @@ class AgentFailures:
 
 
 @frozen(kw_only=True)
-class Attempts:
+class AddAttempts:
     """Failed attempts to add a member, on any agent, delay the next attempt."""
 
     failures: int = 0
@@ -100,14 +100,14 @@ class Attempts:
     last_failure: tuple[Reason, ...] = ()
     """Why the last attempt failed.  It is cleared when a new member is promoted."""
 
-    def failing(self, reason: Reason, settings: Settings, now: float) -> Attempts:
+    def after_failure(self, reason: Reason, settings: Settings, now: float) -> AddAttempts:
         """Return the attempts after another failure at `now`.
 
         The first failure is retried at once.  After that, the delay doubles.
         """
         failures = self.failures + 1 if now < self.until + settings.retry_most else 1
-        wait = doubling(settings.retry_first, settings.retry_most, failures - 1)
-        return Attempts(failures=failures, until=now + wait, last_failure=(reason,))
+        wait = exponential_backoff(settings.retry_first, settings.retry_most, failures - 1)
+        return AddAttempts(failures=failures, until=now + wait, last_failure=(reason,))
 
 
 @frozen(kw_only=True)
@@ -123,6 +123,6 @@ class OfferSearch:
 
     The reason may be a constraint, or too little of a resource.
     """
-    crowded: Mapping[str, tuple[str, ...]] = {}
+    blocked_by_former_members: Mapping[str, tuple[str, ...]] = {}
     """The former members whose kept data leaves no room on an agent that is ruled out, by agent
     ID."""

@@ -45,7 +45,7 @@ class Protections:
             s3_endpoint=endpoint.rstrip("/"),
             public_keys=backups.public_keys if backups else (),
             retentions=(backups.retention,) if backups else (),
-            change_log_interval=settings.change_log,
+            change_log_interval=settings.change_log_interval,
             manual_reseed=not settings.auto_reseed,
             proven_reseed=settings.reseed_policy is not ReseedPolicy.TIMEOUT,
             reseed_timeout=timeout if timeout > RESEED_TIMEOUT else 0.0,
@@ -78,14 +78,17 @@ UNPROTECTED = Protections()
 _converter = cattrs.Converter(omit_if_default=True, unstruct_collection_overrides={tuple: list})
 
 
-def portable(protections: Protections) -> Protections:
+def manifest_protections(protections: Protections) -> Protections:
     """Return the protections for a manifest.  They omit the target, as backups can be moved."""
     return evolve(protections, target="", s3_endpoint="", keys_unknown=False)
 
 
 def to_manifest(protections: Protections, acknowledged_at: float) -> Mapping[str, Any]:
     """Return the value of `Manifest.protections`."""
-    return {**_converter.unstructure(portable(protections)), "acknowledged_at": acknowledged_at}
+    return {
+        **_converter.unstructure(manifest_protections(protections)),
+        "acknowledged_at": acknowledged_at,
+    }
 
 
 def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
@@ -94,6 +97,8 @@ def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
     An empty or damaged value protects nothing.
     """
     try:
-        return portable(_converter.structure(stored, Protections)), float(stored["acknowledged_at"])
+        return manifest_protections(_converter.structure(stored, Protections)), float(
+            stored["acknowledged_at"]
+        )
     except (cattrs.BaseValidationError, KeyError, TypeError, ValueError):
         return UNPROTECTED, 0.0

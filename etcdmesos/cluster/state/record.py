@@ -14,20 +14,20 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.closure import Closure
-from etcdmesos.cluster.state.migration import LeftOutside, Move, MoveStage, Outside
+from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage, RemovedExternalMember
 from etcdmesos.cluster.state.protections import UNPROTECTED, Protections
-from etcdmesos.cluster.state.reseed import Reseed, Reseeded
-from etcdmesos.cluster.state.restore import Restore, Restored
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
+from etcdmesos.cluster.state.restore import CompletedRestore, Restore
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos.resources import Claim
 
 SCHEMA = 6
-LONGEST_HISTORY = 10
+MAX_RECOVERY_HISTORY = 10
 """The record keeps this many successful reseeds, and as many restores."""
 
 
 class Step(enum.Enum):
-    """A member's stage in its life cycle, which `member_steps.advance` changes.
+    """A member's stage in its life cycle, which `member_steps.advance_member` changes.
 
     The step says what the scheduler intends for the member, never whether it is healthy.
     """
@@ -93,12 +93,12 @@ class RecordedTask:
         return f"slaves/{self.agent_id}/frameworks/{executor}/runs/latest"
 
 
-def number_of(task_id: str) -> int:
+def task_number(task_id: str) -> int:
     """Return the number at the end of a task ID.  A member's tasks are numbered from 1."""
     return int(task_id.rpartition("-")[2])
 
 
-NOWHERE = "unknown-"
+UNKNOWN_AGENT_PREFIX = "unknown-"
 """The prefix of a placeholder agent ID.
 
 A rebuild of the record makes up a task with such an ID if the master knows no task of the member.
@@ -162,14 +162,14 @@ class Member:
     tasks: tuple[RecordedTask, ...] = ()
     """The last task runs the member.  Until it has started, earlier tasks that may still be running
     are kept before it."""
-    outside: Outside | None = None
+    outside: ExternalUrls | None = None
     """The URLs of an external member, which runs outside Mesos; None for our own members.
 
     An external member has no task, except for a placeholder that records that it was declared dead.
     """
 
     @property
-    def given(self) -> Mapping[str, str]:
+    def launch_config(self) -> Mapping[str, str]:
         """Return the launch config of the last task; empty without a task or a saved config."""
         return self.tasks[-1].given if self.tasks else {}
 
@@ -184,7 +184,7 @@ class Member:
         return self.host
 
     @property
-    def leaves_alone(self) -> bool:
+    def leaves_individually(self) -> bool:
         """Return whether the member is to be replaced for a reason other than a cluster move."""
         return self.leaving not in ("", BY_MOVE)
 
@@ -219,7 +219,7 @@ class Member:
         return f"{scheme}://{self.address}:{self.client_port}"
 
     @property
-    def reached(self) -> dict[str, Any]:
+    def connection_args(self) -> dict[str, Any]:
         """Return the keyword arguments that address a `ToMember` command to this member."""
         return {"client_url": self.client_url, "outside": self.outside is not None}
 
@@ -237,7 +237,7 @@ class Member:
 
 
 @frozen(kw_only=True)
-class LeftVolume:
+class FormerMemberVolume:
     """The volume of a former member, which has yet to be destroyed."""
 
     member: str
@@ -322,7 +322,7 @@ class ChangeKind(enum.Enum):
 
 
 @frozen(kw_only=True)
-class Change:
+class MembershipChange:
     """The membership change in progress.  There is at most one."""
 
     kind: ChangeKind
@@ -352,7 +352,7 @@ class Rollout:
     began: float
     """When the rollout began (Unix time)."""
     goal: str
-    """The launch config that members get, as one line; see `goal_of` in `rollout/undo.py`."""
+    """The launch config that members get, as one line; see `rollout_goal` in `rollout/undo.py`."""
     paused: bool = False
     stopped: str = ""
     """Why the rollout has stopped, or "" if it has not."""
@@ -408,7 +408,7 @@ class Record:
     """The number for the name of the next new member."""
     failed_attempts: int = 0
     """How many attempts in a row to start the cluster were abandoned."""
-    change: Change | None = None
+    change: MembershipChange | None = None
     foreign_voters: tuple[str, ...] = ()
     """The etcd IDs of voters that no scheduler added, as of the last read of the member list."""
     quorum_lost_at: float = 0.0
@@ -421,7 +421,7 @@ class Record:
     """How many reseeds have failed since there was last a quorum."""
     reseed_setback: str = ""
     """Why the last reseed failed."""
-    reseeds: tuple[Reseeded, ...] = ()
+    reseeds: tuple[CompletedReseed, ...] = ()
     """The last successful reseeds, oldest first."""
     reseed_count: int = 0
     """How many reseeds have ever succeeded."""
@@ -434,9 +434,9 @@ class Record:
     """
     lost_members: tuple[Member, ...] = ()
     """During a restore: the members of the lost cluster, all of them dead."""
-    restores: tuple[Restored, ...] = ()
+    restores: tuple[CompletedRestore, ...] = ()
     """The last successful restores, oldest first."""
-    volumes_left: tuple[LeftVolume, ...] = ()
+    volumes_left: tuple[FormerMemberVolume, ...] = ()
     """The volumes of former members, in the order in which the members left."""
     leftovers: tuple[Leftover, ...] = ()
     """The former members whose data is kept, oldest first."""
@@ -454,7 +454,7 @@ class Record:
     rollout: Rollout | None = None
     move: Move | None = None
     """The move into or out of Mesos that is in progress."""
-    left_outside: tuple[LeftOutside, ...] = ()
+    left_outside: tuple[RemovedExternalMember, ...] = ()
     """The external members that were removed recently, in the order in which they left."""
     uninstalling: bool = False
     """Whether the operator has asked to uninstall the cluster."""
@@ -474,7 +474,7 @@ class Record:
         """Return the member with this name, or None."""
         return next((m for m in self.members if m.name == name), None)
 
-    def unknown(self, name: str) -> str:
+    def unknown_member_blocker(self, name: str) -> str:
         """Return an error message if no member has this name, or "" if one does."""
         names = ", ".join(m.name for m in self.members) or "none"
         return "" if self.member(name) else f"there is no member {name}; the members are: {names}"
@@ -484,12 +484,12 @@ class Record:
         members = tuple(member if m.name == member.name else m for m in self.members)
         return evolve(self, members=members)
 
-    def with_end(self, task_id: str, state: str) -> Record:
+    def with_task_exit(self, task_id: str, state: str) -> Record:
         """Return the record with the task marked as exited in the Mesos state `state`.
 
         Nothing changes if the task belongs to no member, or if its exit is already saved.
         """
-        member = self.owner(task_id)
+        member = self.member_of_task(task_id)
         if member is None:
             return self
         tasks = tuple(
@@ -498,9 +498,9 @@ class Record:
         )
         return self.with_member(evolve(member, tasks=tasks))
 
-    def without_end(self, task_id: str) -> Record:
+    def without_task_exit(self, task_id: str) -> Record:
         """Return the record without the task's saved exit, as the task is running after all."""
-        member = self.owner(task_id)
+        member = self.member_of_task(task_id)
         if member is None or not any(task.ended for task in member.tasks if task.id == task_id):
             return self
         tasks = tuple(evolve(t, ended="") if t.id == task_id else t for t in member.tasks)
@@ -510,7 +510,7 @@ class Record:
         """Return the label that marks Mesos resources as reserved for the member of this name."""
         return Claim(framework_id=self.framework_id, cluster=self.cluster_name, member=member)
 
-    def owner(self, task_id: str) -> Member | None:
+    def member_of_task(self, task_id: str) -> Member | None:
         """Return the member that the task belongs to, or None."""
         for member in self.members:
             for task in member.tasks:
@@ -528,7 +528,7 @@ class Record:
         leftovers = tuple(by_name.values())
         return self if leftovers == self.leftovers else evolve(self, leftovers=leftovers)
 
-    def leftover_of(self, task_id: str) -> Leftover | None:
+    def leftover_of_task(self, task_id: str) -> Leftover | None:
         """Return the leftover whose data this task keeps, or None.
 
         A task keeps no data once its leftover is released, or during an uninstall.
@@ -538,10 +538,10 @@ class Record:
                 return leftover
         return None
 
-    def holder(self, task_id: str) -> Member | None:
+    def member_or_leftover_of_task(self, task_id: str) -> Member | None:
         """Return the member, or the leftover's former member, that the task belongs to, or None."""
-        leftover = self.leftover_of(task_id)
-        return self.owner(task_id) if leftover is None else leftover.member
+        leftover = self.leftover_of_task(task_id)
+        return self.member_of_task(task_id) if leftover is None else leftover.member
 
     @property
     def origin(self) -> Origin:
@@ -551,22 +551,22 @@ class Record:
         return self.starts_from if self.restore is None else Origin.BACKUP
 
     @property
-    def recoveries(self) -> list[Reseeded | Restored]:
+    def recoveries(self) -> list[CompletedReseed | CompletedRestore]:
         """Return the last successful reseeds and restores, oldest first."""
-        recoveries: list[Reseeded | Restored] = [*self.reseeds, *self.restores]
+        recoveries: list[CompletedReseed | CompletedRestore] = [*self.reseeds, *self.restores]
         return sorted(recoveries, key=lambda recovery: recovery.generation)
 
     @property
-    def moves_out(self) -> bool:
+    def is_moving_out(self) -> bool:
         """Return whether the cluster is moving out of Mesos."""
         return self.move is not None and self.move.stage is MoveStage.OUT
 
     @property
-    def token(self) -> str:
+    def cluster_token(self) -> str:
         """Return etcd's `--initial-cluster-token` for the current generation."""
-        return self.token_of(self.generation)
+        return self.cluster_token_for(self.generation)
 
-    def token_of(self, generation: int) -> str:
+    def cluster_token_for(self, generation: int) -> str:
         """Return etcd's `--initial-cluster-token` for `generation`.  Each has its own token."""
         return f"{self.cluster_name}-{self.framework_id}-{generation}"
 

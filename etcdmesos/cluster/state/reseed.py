@@ -1,6 +1,6 @@
 """The state of a reseed, which starts a new cluster from one surviving member: the seed.
 
-The record stores the current attempt (`Reseed`) and the successful ones (`Reseeded`), with Unix
+The record stores the current attempt (`Reseed`) and the successful ones (`CompletedReseed`), with Unix
 times.  `Continuation`, `LogSearch` and `UnreadBackup` are kept only in memory.
 """
 
@@ -35,7 +35,7 @@ class ReseedStage(enum.Enum):
 
 
 @frozen(kw_only=True)
-class Chosen:
+class SeedSnapshot:
     """The new cluster starts from this snapshot."""
 
     sha256: str
@@ -87,7 +87,7 @@ class Reseed:
     """These members may still run as failed seeds, until they are held again or dead."""
     seed: str = ""
     """This member is being copied or restored."""
-    chosen: Chosen | None = None
+    chosen: SeedSnapshot | None = None
     proven: bool = False
     """Whether it was certain, when the seed was chosen, that no second cluster could serve."""
     point: RestorePoint | None = None
@@ -103,28 +103,28 @@ class Reseed:
     """The seed's task ended, and another one was launched on its data."""
     survivor_revision: int = 0
     log_fault: str = ""
-    """`Reseeded` describes these two fields."""
+    """`CompletedReseed` describes these two fields."""
     details: RestoreDetails = NO_DETAILS
     """The details of a rollback, until it succeeds or is abandoned."""
 
     @property
-    def living(self) -> bool:
+    def cluster_was_serving(self) -> bool:
         """Return whether the cluster was serving when the attempt began."""
         return bool(self.before)
 
     @property
-    def to_fetch(self) -> RestorePoint | None:
+    def backup_to_fetch(self) -> RestorePoint | None:
         """Return the backup that candidates must fetch now, or None if they use their own data."""
         return None if self.undo_pending else self.point
 
     @property
     def is_rollback(self) -> bool:
         """Return whether the attempt rolls a running cluster back, and was not abandoned."""
-        return self.living and self.stage is not ReseedStage.RELEASING
+        return self.cluster_was_serving and self.stage is not ReseedStage.RELEASING
 
 
 @frozen(kw_only=True)
-class Reseeded:
+class CompletedReseed:
     """The record keeps these facts about a successful reseed for the operator."""
 
     generation: int
@@ -152,7 +152,7 @@ class Reseeded:
     """The reseed may have lost writes, and no operator has acknowledged that yet."""
 
     @property
-    def recovered(self) -> int:
+    def recovered_revisions(self) -> int:
         """Return how many revisions the change log recovered that no survivor had."""
         return self.revision - self.survivor_revision if self.survivor_revision else 0
 
@@ -181,7 +181,7 @@ class LogSearch:
     attempt: tuple[int, int]
     """The epoch and the generation in which the search was made."""
     member: str
-    found: Continuation
+    continuation: Continuation
     failure: str = ""
     """Why the backup target could not be read."""
 

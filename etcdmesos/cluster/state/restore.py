@@ -1,6 +1,6 @@
 """The state of a restore, which starts a new cluster from a backup.
 
-The record stores the current or abandoned restore (`Restore`) and the successful ones (`Restored`),
+The record stores the current or abandoned restore (`Restore`) and the successful ones (`CompletedRestore`),
 with Unix times.  `Rollback` and `RestoreView` are kept only in memory.
 """
 
@@ -120,7 +120,7 @@ NO_DETAILS = RestoreDetails()
 
 
 @frozen(kw_only=True)
-class Restored:
+class CompletedRestore:
     """The record keeps these facts about a successful restore for the operator."""
 
     generation: int
@@ -159,7 +159,7 @@ class Rollback:
     """The operator's request to roll a running cluster back to a backup, until members stop."""
 
     source: Source
-    older: bool = False
+    allow_older: bool = False
     """Whether an older backup may be used if the newest is damaged."""
     since: float
     seen_at: float = 0.0
@@ -168,9 +168,9 @@ class Rollback:
     """Why each rejected backup cannot be restored, by backup name."""
     point: RestorePoint | None = None
     """The backup to restore, once it was read back and found intact."""
-    saving_since: float | None = None
+    undo_requested_at: float | None = None
     """When the undo backup, which saves the cluster's current data, was requested."""
-    failed_before: int = 0
+    failed_backups_before: int = 0
     """How many backups had failed by then."""
     failure: str = ""
     """Why the rollback was abandoned, or "" if it was not."""
@@ -186,11 +186,11 @@ class RestoreView:
     """Since when this scheduler has continuously observed that stage."""
     seen_at: float = 0.0
     """When the scheduler last checked the stage."""
-    again_at: float = 0.0
+    retry_at: float = 0.0
     """The earliest time for the next command or attempt."""
     url: str = field(default="", repr=False)
     """The temporary URL from which the member fetches the backup; "" until there is one."""
-    order_at: float = 0.0
+    send_command_at: float = 0.0
     """When to send the command to the member's executor, or repeat it."""
     failure: str = ""
     """Why the URL could not be created."""

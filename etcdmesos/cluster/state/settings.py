@@ -13,11 +13,11 @@ import math
 from attrs import evolve, field, frozen
 
 from etcdmesos.backups.retention import Keep, Retention
-from etcdmesos.backups.source import Source, shown
+from etcdmesos.backups.source import Source, redact_source
 from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
 
-SLOWEST = 1024.0 * 1024.0
+MIN_TRANSFER_BYTES_PER_SECOND = 1024.0 * 1024.0
 """Timeouts assume that a backup target transfers at least this many bytes per second."""
 
 
@@ -58,8 +58,8 @@ class BackupSettings:
     idle: float = 30.0
     """How long a transfer may stall."""
     limit: float = 900.0
-    """The timeout of a backup (Druid uses 15 minutes).  `limit_of` adds time for its size."""
-    slowest: float = SLOWEST
+    """The timeout of a backup (Druid uses 15 minutes).  `timeout_for_size` adds time for its size."""
+    slowest: float = MIN_TRANSFER_BYTES_PER_SECOND
     """The lowest expected transfer rate, in bytes per second."""
     look_again: float = 3600.0
     """How often the list of backups is read while nothing changes."""
@@ -69,7 +69,7 @@ class BackupSettings:
         """Return the policy that decides which backups are kept."""
         return Retention(self.keep, self.interval)
 
-    def limit_of(self, size: int) -> float:
+    def timeout_for_size(self, size: int) -> float:
         """Return the timeout for a backup of `size` bytes, in seconds."""
         return self.limit + size / self.slowest
 
@@ -106,7 +106,7 @@ class RestoreSettings:
 
     The time to transfer its size at the rate `slowest` is added.
     """
-    slowest: float = SLOWEST
+    slowest: float = MIN_TRANSFER_BYTES_PER_SECOND
     """The lowest expected transfer rate, in bytes per second."""
     idle: float = 30.0
     """How long a transfer may stall."""
@@ -434,7 +434,7 @@ class Settings:
     """How often the highest revision seen is saved when nothing else changes."""
 
     @property
-    def change_log(self) -> float:
+    def change_log_interval(self) -> float:
         """Return the seconds within which a write reaches the change log, or 0 without a log."""
         return self.backups.change_log_interval if self.backups is not None else 0.0
 
@@ -442,14 +442,14 @@ class Settings:
     def origin_flag(self) -> str:
         """Return the -adopt or -restore-from flag that gives a new cluster its data, or ""."""
         if self.adopt:
-            return f"-adopt={','.join(sorted(map(shown, self.adopt)))}"
+            return f"-adopt={','.join(sorted(map(redact_source, self.adopt)))}"
         if (source := self.restore.source) is None:
             return ""
         at_flag = f" -restore-at={self.restore.typed_at or source.at}" if source.at else ""
         return f"-restore-from={evolve(source, at=None)}{at_flag}"
 
 
-LARGEST = 7
+MAX_CLUSTER_SIZE = 7
 """The maximum cluster size.
 
 etcd's FAQ says: "an etcd cluster probably should have no more than seven nodes".

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import frozen
 
-from etcdmesos.cluster.reason import Code, pattern
+from etcdmesos.cluster.reason import Code, text_with_placeholders
 from etcdmesos.statemachine.strict_yaml import load
 
 
@@ -52,7 +52,7 @@ class Advice:
         def placeholder(key: str) -> str:
             return mark(self.placeholders.get(f"{code}.{key}", self.placeholders.get(key, key)))
 
-        return pattern(code, placeholder, optional_parts=optional_parts)
+        return text_with_placeholders(code, placeholder, optional_parts=optional_parts)
 
 
 def read_advice() -> Advice:

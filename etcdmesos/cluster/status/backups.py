@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.backups.drill import described as described_drill
+from etcdmesos.backups.drill import drill_json
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.backups.timelines import timelines
-from etcdmesos.cluster.backups.change_log import restorable
-from etcdmesos.cluster.backups.checks import check_trouble
+from etcdmesos.cluster.backups.change_log import restorable_windows
+from etcdmesos.cluster.backups.checks import backup_check_problem
 from etcdmesos.cluster.backups.drills import last_drill
-from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.queries.copies import drills, installation
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.change_log import change_log_stats, log_news
+from etcdmesos.cluster.status.change_log import change_log_changes, change_log_stats
 
 
 def newest_backup_reason(model: Model) -> Reason | None:
@@ -48,26 +48,26 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
     return {
         "target": settings.target,
         "newest": _backup_json(model, newest) if newest else None,
-        "last_drill": described_drill(last_drill(model)),
+        "last_drill": drill_json(last_drill(model)),
         "change_log": change_log_stats(model, now),
         "count": len(installation(model).by_name) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
         "under_way": _backup_run_json(view.run) if view.run else None,
         "failures_in_a_row": view.failures,
         "failure": view.failure,
-        "tidying_failure": view.tidying,
-        "taken": view.taken,
-        "failed": view.failed,
+        "tidying_failure": view.deletion_failure,
+        "taken": view.completed_count,
+        "failed": view.failed_count,
     }
 
 
-def listed(model: Model) -> dict[str, Any]:
+def backup_list(model: Model) -> dict[str, Any]:
     """Return the body of GET /backups: the backups in the last listing, newest first."""
     settings = model.settings.backups
     view = model.backups
     backups = view.catalogue.backups if view.catalogue else ()
     all_timelines = timelines(view.catalogue) if view.catalogue else ()
-    windows = restorable(model)
+    windows = restorable_windows(model)
     return {
         "target": settings.target if settings else None,
         **s3_settings(model),
@@ -75,8 +75,8 @@ def listed(model: Model) -> dict[str, Any]:
         "restore_s3_region": model.settings.restore.s3_region,
         "restore_s3_addressing": model.settings.restore.s3_addressing,
         "backups": [_backup_json(model, manifest) for manifest in backups],
-        "timelines": [timeline.described(windows) for timeline in all_timelines],
-        "trouble": str(check_trouble(model) or trouble(model) or ""),
+        "timelines": [timeline.to_json(windows) for timeline in all_timelines],
+        "trouble": str(backup_check_problem(model) or backup_problem(model) or ""),
     }
 
 
@@ -106,7 +106,7 @@ def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
         **purpose(manifest, [restore.before for restore in model.record.restores]),
-        "drill": described_drill(drills(model).get(manifest.name)),
+        "drill": drill_json(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
 
@@ -123,12 +123,12 @@ def _backup_run_json(run: BackupRun) -> dict[str, Any]:
     }
 
 
-def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
+def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """Yield a history text for each change to the backups, and whether it is a warning."""
     if after.follower is not before.follower:
-        yield from log_news(before, after)
+        yield from change_log_changes(before, after)
     if after.checks.fault not in ("", before.checks.fault):
-        yield str(check_trouble(after)), True
+        yield str(backup_check_problem(after)), True
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.flawless
@@ -136,12 +136,12 @@ def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     view = after.backups
     if old_view is view:
         return
-    if view.taken > old_view.taken and view.last is not None:
+    if view.completed_count > old_view.completed_count and view.last is not None:
         backup = view.last
         survivor_note = f", from {backup.member} without quorum" if backup.survivor else ""
         details = f"{backup.size} bytes at revision {backup.revision}{survivor_note}"
         yield f"{backup.name} is complete: {details}", False
-    if view.failed > old_view.failed:
+    if view.failed_count > old_view.failed_count:
         yield f"failed: {view.failure}", True
     deletion = before.under_way(DeleteBackup)
     catalogue_changed = view.catalogue is not old_view.catalogue

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.availability import failed, planned_absence
-from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.corruption.comparing import members_disagree
+from etcdmesos.cluster.health.availability import failed_voters, is_absent_as_planned
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import silent_for
@@ -12,7 +12,7 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.restore import CLOSED, Restored
+from etcdmesos.cluster.state.restore import CLOSED, CompletedRestore
 from etcdmesos.cluster.status.findings import diagnose_member
 
 _ROLLBACK_CAUSE = "an operator restored a backup over the running cluster"
@@ -51,11 +51,15 @@ def _describe_absent_members(model: Model, now: float) -> str:
     failures are named only if no member is dead or silent.
     """
     all_voters = voters(model.record)
-    planned = [m for m in all_voters if planned_absence(model, m, now)]
+    planned = [m for m in all_voters if is_absent_as_planned(model, m, now)]
     gone = [
-        m for m in all_voters if m not in planned and (model.ended(m) or silent_for(model, m, now))
+        m
+        for m in all_voters
+        if m not in planned and (model.has_exited(m) or silent_for(model, m, now))
     ]
-    failures = [_describe_failure(model, member, now) for member in gone or failed(model, now)]
+    failures = [
+        _describe_failure(model, member, now) for member in gone or failed_voters(model, now)
+    ]
     return "; ".join([*failures, *(_describe_planned_work(model, member) for member in planned)])
 
 
@@ -71,7 +75,7 @@ def _describe_planned_work(model: Model, member: Member) -> str:
     """Describe the planned work for which the member is out of service."""
     if defragmenting(model, member):
         return f"{_name_and_host(member)} is being defragmented"
-    work = "removed" if member.name == departing(model.record) else "restarted"
+    work = "removed" if member.name == member_in_planned_removal(model.record) else "restarted"
     return f"{_name_and_host(member)} is being {work} as planned"
 
 
@@ -81,20 +85,24 @@ def _describe_missing_members(model: Model) -> str:
     if record.restore is not None:
         return f"the cluster is being restored because {record.restore.why}"
     voter_names = [member.name for member in voters(record)]
-    if len(voter_names) >= record.target_size or disagree(model) or not model.availability.commits:
+    if (
+        len(voter_names) >= record.target_size
+        or members_disagree(model)
+        or not model.availability.commits
+    ):
         return ""
     for last_recovery in record.recoveries[-1:]:
         if voter_names == [last_recovery.member]:
             origin = (
                 _describe_restore(last_recovery)
-                if isinstance(last_recovery, Restored)
+                if isinstance(last_recovery, CompletedRestore)
                 else "the cluster was reseeded"
             )
             return f"{origin}; the new cluster starts with one member"
     return f"the cluster is growing from {len(voter_names)} to {record.target_size} members"
 
 
-def _describe_restore(restore: Restored) -> str:
+def _describe_restore(restore: CompletedRestore) -> str:
     """Say why a finished restore took place."""
     if restore.before:
         return _ROLLBACK_CAUSE

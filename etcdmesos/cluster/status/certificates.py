@@ -14,12 +14,12 @@ from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
-from etcdmesos.cluster.state.model import QUESTIONS, Model
+from etcdmesos.cluster.state.model import MAX_DESCRIBE_REQUESTS, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import TlsSettings
 from etcdmesos.units import iso
 
-CA_NOTICE = 2.0
+CA_WARNING_LIFETIMES = 2.0
 """The warning about a CA certificate begins this many certificate lifetimes before its expiry."""
 MEMBER_WARNING_LIFETIMES = 1 / 3
 """The warning about a member's own certificate begins when this part of a lifetime is left."""
@@ -29,11 +29,11 @@ def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
     """Yield what is wrong with the scheduler's CA, and with the certificates that members use."""
     tls = model.settings.tls
     unix_now = model.unix_time(now)
-    if model.uncertified and (tls is None or unix_now < tls.until):
-        yield Reason(Code.CERTIFICATE_REFUSED, said=model.uncertified)
+    if model.certificate_failure and (tls is None or unix_now < tls.until):
+        yield Reason(Code.CERTIFICATE_REFUSED, said=model.certificate_failure)
     if tls is None:
         return
-    if tls.until < unix_now + CA_NOTICE * tls.lifetime:
+    if tls.until < unix_now + CA_WARNING_LIFETIMES * tls.lifetime:
         code = Code.AUTHORITY_EXPIRES if unix_now < tls.until else Code.AUTHORITY_EXPIRED
         yield Reason(code, until=iso(tls.until))
     affected: dict[Code, dict[str, float]] = {}
@@ -61,11 +61,14 @@ def _member_expiries(
         return
     if view.report is None:
         wanted_ca = current_launch_config(model.record, model.settings)["authority"]
-        if view.times_asked >= QUESTIONS and member.given.get("authority") != wanted_ca:
+        if (
+            view.times_asked >= MAX_DESCRIBE_REQUESTS
+            and member.launch_config.get("authority") != wanted_ca
+        ):
             yield Code.LOADED_CA_UNKNOWN, 0.0
         return
     expiry = view.report.expiry
-    warning_horizon = min(tls.until, unix_now + CA_NOTICE * tls.lifetime)
+    warning_horizon = min(tls.until, unix_now + CA_WARNING_LIFETIMES * tls.lifetime)
     if expiry.chain_until < warning_horizon and loaded_other_ca(model, member):
         yield Code.LOADED_CA_EXPIRES, expiry.chain_until
     if expiry.own_until < min(

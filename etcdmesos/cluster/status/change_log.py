@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.change_log.controller import why_backup
-from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.change_log.controller import new_backup_reason
+from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.queries.copies import log_end
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.reason import Code, Reason
@@ -32,7 +32,7 @@ def unstored_seconds(model: Model, now: float) -> float:
 
 def log_lag_warning(model: Model, now: float) -> Reason | None:
     """Return a warning if the change log stores writes too late, or None."""
-    interval = model.settings.change_log
+    interval = model.settings.change_log_interval
     follower = model.follower
     lag = unstored_seconds(model, now) if interval else 0.0
     if lag <= MAX_LAG_INTERVALS * interval:
@@ -40,17 +40,17 @@ def log_lag_warning(model: Model, now: float) -> Reason | None:
     cause = follower.store_failure or follower.read_failure
     if model.record.suspect_logs:
         cause = "waiting to mark suspect segments at the backup target"
-    if not cause and (follower.base is None or why_backup(follower)):
+    if not cause and (follower.base is None or new_backup_reason(follower)):
         cause = "waiting for a new backup"
     return Reason(Code.LOG_BEHIND, since=iso(model.unix_time(follower.complete_at)), said=cause)
 
 
 def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     """Return the field `backups.change_log` of /stats, or None if the change log is disabled."""
-    if not model.settings.change_log:
+    if not model.settings.change_log_interval:
         return None
     follower = model.follower
-    windows = [window.described() for window in restorable(model)]
+    windows = [window.to_json() for window in restorable_windows(model)]
     return {
         "state": follower.phase,
         "windows": windows,
@@ -60,13 +60,13 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     }
 
 
-def log_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
+def change_log_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """Yield a history text for each change in the log's state, and whether it is a warning."""
     old_follower = before.follower
     follower = after.follower
     if follower.requested_at > old_follower.requested_at and follower.requests:
         has_gap = follower.tail is not None and follower.tail.stored > follower.end
-        yield f"the change log needs a new backup, because {why_backup(follower)}", has_gap
+        yield f"the change log needs a new backup, because {new_backup_reason(follower)}", has_gap
     if (
         follower.tail
         and follower.tail.clock_step

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.change_log.controller import why_backup
-from etcdmesos.cluster.closing.stages import checking_users, in_doubt
+from etcdmesos.change_log.controller import new_backup_reason
+from etcdmesos.cluster.closing.stages import users_check_pending, writes_may_continue
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.reason import Code, Reason
@@ -47,7 +47,7 @@ def closure_reason(model: Model, now: float) -> Reason | None:
         return Reason(code, revision=closure.revision, since=iso(closure.began), said=failure)
     if closure.stage is ClosureStage.STORING:
         return Reason(
-            code, revision=closure.revision, backup=why_backup(model.follower), said=failure
+            code, revision=closure.revision, backup=new_backup_reason(model.follower), said=failure
         )
     return Reason(code, said=failure)
 
@@ -61,15 +61,21 @@ def _stage_failure(model: Model, now: float) -> str:
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
         quorum_lost = not health.serving and not health_unknown(model, health, now)
         return "the cluster has no quorum" if quorum_lost else model.closing.failure
-    if closure.closed_at and in_doubt(model, now) and model.closing.failure:
+    if closure.closed_revision and writes_may_continue(model, now) and model.closing.failure:
         return f"the alarm cannot be raised again: {model.closing.failure}"
     if closure.stage is ClosureStage.CLOSED:
-        return "raising the alarm again, because a member lacks it" if in_doubt(model, now) else ""
-    if not model.settings.change_log:
-        return NO_LOG
+        return (
+            "raising the alarm again, because a member lacks it"
+            if writes_may_continue(model, now)
+            else ""
+        )
+    if not model.settings.change_log_interval:
+        return NO_CHANGE_LOG_MESSAGE
     if follower.store_failure:
         return f"the backup target is failing: {follower.store_failure}"
-    needs_backup = follower.base is None or (closure.closed_at and why_backup(follower))
+    needs_backup = follower.base is None or (
+        closure.closed_revision and new_backup_reason(follower)
+    )
     if needs_backup and model.backups.failures:
         return f"the backup failed: {model.backups.failure}"
     if follower.situation.member is None or (needs_backup and not health.serving):
@@ -86,7 +92,7 @@ def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
         "stage": closure.stage.value,
         "began": iso(closure.began),
         "revision": closure.revision or None,
-        "checking_users": checking_users(model, now),
+        "checking_users": users_check_pending(model, now),
         "failure": _stage_failure(model, now),
         "text": str(closure_reason(model, now)),
     }
@@ -96,18 +102,24 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
     """Yield the history entries for a step that changed the closure."""
     old_closure = before.record.closure
     closure = after.record.closure
-    if old_closure == closure or not (before.in_charge and after.in_charge):
+    if old_closure == closure or not (before.may_change_record and after.may_change_record):
         return
     if closure is None:
         refusal = after.closing.refusal
-        yield _closure_warning(f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS}")
+        yield _closure_warning(
+            f"not closed: {refusal}" if refusal else f"reopened; {TWO_CLUSTERS_WARNING}"
+        )
         return
-    if old_closure is not None and old_closure.closed_at and closure.stage is ClosureStage.STORING:
+    if (
+        old_closure is not None
+        and old_closure.closed_revision
+        and closure.stage is ClosureStage.STORING
+    ):
         accepted_writes = closure.revision > old_closure.revision
         change = (
             "writes were accepted"
             if accepted_writes
-            else why_backup(after.follower) or "data has changed"
+            else new_backup_reason(after.follower) or "data has changed"
         )
         yield _closure_warning(
             f"{change} after the cluster was closed at revision {old_closure.revision}; any "
@@ -121,10 +133,12 @@ def _closure_warning(text: str) -> HistoryEntry:
     return HistoryEntry(kind=HistoryKind.CLOSURE, text=text, warning=True)
 
 
-NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"
+NO_CHANGE_LOG_MESSAGE = (
+    "there is no change log: set -backup-url, and a -change-log-interval above 0"
+)
 
 
-TWO_CLUSTERS = (
+TWO_CLUSTERS_WARNING = (
     "if another cluster was restored from this one, two clusters now accept writes, and their data "
     "cannot be merged: shut one of them down"
 )

@@ -20,8 +20,8 @@ def corruption_reasons(model: Model) -> Iterator[tuple[str, Reason]]:
     for member in model.record.members:
         if member.corrupt:
             yield member.name, Reason(Code.MEMBER_CORRUPT, member=member.name)
-    if model.comparison.split:
-        comparison = model.comparison.last
+    if model.comparison.no_majority:
+        comparison = model.comparison.last_result
         revision = next((member_hash.revision for member_hash in comparison.hashes.values()), 0)
         evidence = tuple(
             _describe_evidence(comparison, name)
@@ -46,9 +46,9 @@ def comparison_stats(model: Model) -> dict[str, Any] | None:
     if not model.settings.compare_interval:
         return None
     view = model.comparison
-    last = model.comparison.last
+    last = model.comparison.last_result
     return {
-        "at": iso(model.unix_time(view.last_asked_at)) if last.conclusive else "",
+        "at": iso(model.unix_time(view.last_result_started_at)) if last.conclusive else "",
         "revision": next((member_hash.revision for member_hash in last.hashes.values()), None),
         "hashes": {name: member_hash.value for name, member_hash in sorted(last.hashes.items())},
         "failure": view.failure,

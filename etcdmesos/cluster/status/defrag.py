@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.defrag.running import doing, member_asked
+from etcdmesos.cluster.defrag.running import current_defrag_member, current_defrag_step
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.defrag import Defragmented
 from etcdmesos.cluster.state.model import Model
@@ -16,7 +16,7 @@ def nospace_remedy(model: Model) -> Reason:
     """Return the defragmentation step in progress, or else advice on the NOSPACE alarm."""
     run = model.defrag
     failure = (run.outcome,) if run is not None and run.outcome is not None and run.failed else ()
-    return doing(model) or Reason(Code.DEFRAG_ADVISED, because=failure)
+    return current_defrag_step(model) or Reason(Code.DEFRAG_ADVISED, because=failure)
 
 
 def defrag_stats(model: Model) -> dict[str, Any] | None:
@@ -26,9 +26,9 @@ def defrag_stats(model: Model) -> dict[str, Any] | None:
         return None
     return {
         "began": iso(model.unix_time(run.began)),
-        "under_way": run.under_way,
-        "member": member_asked(model),
-        "left": list(run.left),
+        "under_way": run.in_progress,
+        "member": current_defrag_member(model),
+        "left": list(run.remaining),
         "done": [_result_json(result) for result in run.done],
         "outcome": str(run.outcome or ""),
         "failed": run.failed,
@@ -59,9 +59,9 @@ def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]
         return
     if old_run is None or old_run.began != run.began:
         code = Code.DEFRAG_BEGUN_EARLY if run.early else Code.DEFRAG_BEGUN
-        yield Reason(code, members=run.left), False
+        yield Reason(code, members=run.remaining), False
     already_reported = old_run.done if old_run is not None and old_run.began == run.began else ()
     for result in run.done[len(already_reported) :]:
         yield _result_reason(result), False
-    if run.outcome is not None and (old_run is None or old_run.under_way):
+    if run.outcome is not None and (old_run is None or old_run.in_progress):
         yield run.outcome, run.failed

@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from etcdmesos.untrusted_text import cut
+from etcdmesos.untrusted_text import truncate_text
 
 
 class HistoryKind(enum.Enum):
@@ -49,7 +49,7 @@ class HistoryEntry:
     """One event in the cluster's history."""
 
     kind: HistoryKind
-    text: str = field(converter=cut)
+    text: str = field(converter=truncate_text)
     """A description in one line."""
     warning: bool = False
     """Whether it needs an operator's attention."""
@@ -68,7 +68,7 @@ class HistoryEntry:
         return self.kind is earlier.kind and not independent
 
 
-def label_of(state: str) -> str:
+def verdict_label(state: str) -> str:
     """Return the display text for the state of a verdict."""
     return "DOWN" if state == "down" else state.replace("_", " ")
 
@@ -81,14 +81,14 @@ def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
     """
     state = status.get("verdict", {}).get("state")
     if state == "down":
-        return label_of(state), status["why"]
+        return verdict_label(state), status["why"]
     if state == "healthy" and status["under_way"] is not None:
-        return "planned work", step_in_words(status["under_way"])
+        return "planned work", describe_current_step(status["under_way"])
     settling = state == "healthy" and status["phase"] == "degraded"
     return "settling" if settling else status["phase"], status["why"]
 
 
-def step_in_words(operation: Mapping[str, Any]) -> str:
+def describe_current_step(operation: Mapping[str, Any]) -> str:
     """Format `under_way` of /v1/status as one line: `rollout, step 2 of 3: update etcd-2`."""
     steps = operation["steps"]
     current = next(

@@ -11,13 +11,17 @@ from collections.abc import Iterator
 
 from attrs import Factory, field, frozen
 
-from etcdmesos.cluster.backups.checks import check_trouble
-from etcdmesos.cluster.backups.drills import drill_trouble
-from etcdmesos.cluster.backups.schedule import trouble
-from etcdmesos.cluster.corruption.alarm import next_step
-from etcdmesos.cluster.corruption.comparing import not_compared
-from etcdmesos.cluster.data_loss import unacknowledged
-from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
+from etcdmesos.cluster.backups.checks import backup_check_problem
+from etcdmesos.cluster.backups.drills import drill_problem
+from etcdmesos.cluster.backups.schedule import backup_problem
+from etcdmesos.cluster.corruption.alarm import corrupt_alarm_next_step
+from etcdmesos.cluster.corruption.comparing import why_not_compared
+from etcdmesos.cluster.data_loss import unacknowledged_losses
+from etcdmesos.cluster.health.availability import (
+    is_absent_as_planned,
+    is_up,
+    leader_transfer_settling,
+)
 from etcdmesos.cluster.queries.addresses import address_changed, is_readdressed
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing
@@ -37,8 +41,8 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
-from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
-from etcdmesos.cluster.state.elections import RISES, WINDOW
+from etcdmesos.cluster.reason import Code, Reason, member_death_reason, task_status_reason
+from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.status.certificates import certificate_warnings
@@ -56,12 +60,12 @@ from etcdmesos.cluster.status.starts import (
     raised_memory_warnings,
 )
 from etcdmesos.cluster.status.timelines import earlier_cluster_warnings
-from etcdmesos.etcd.errors import distrusts
-from etcdmesos.etcd.members import UNKNOWN
+from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
-BEHIND = 5000
+MAX_APPLY_LAG_ENTRIES = 5000
 """etcd refuses requests when it lags by more raft entries (maxGapBetweenApplyAndCommitIndex)."""
 
 
@@ -175,7 +179,10 @@ def findings(model: Model, health: Assessment, now: float) -> list[Finding]:
             _finding(FindingKind.LOST_WRITES, reason, name)
             for name, reason in lost_write_warnings(model)
         ),
-        *(_finding(FindingKind.DATA_LOSS, reason) for reason in unacknowledged(model.record)),
+        *(
+            _finding(FindingKind.DATA_LOSS, reason)
+            for reason in unacknowledged_losses(model.record)
+        ),
     ]
 
 
@@ -184,11 +191,11 @@ def _non_serving_voter_findings(model: Model, health: Assessment, now: float) ->
 
     Planned work is not a finding, as long as the cluster commits writes.
     """
-    leader_is_moving = moving_leader(model, now) and progressing(model, now)
+    leader_is_moving = leader_transfer_settling(model, now) and progressing(model, now)
     for member in voters(model.record):
         if member.name in health.agreeing or (leader_is_moving and is_up(model, member, now)):
             continue
-        if not (health.serving and planned_absence(model, member, now)):
+        if not (health.serving and is_absent_as_planned(model, member, now)):
             yield diagnose_member(model, member, now)
 
 
@@ -201,8 +208,8 @@ def _unreachable_agent_findings(model: Model, health: Assessment) -> Iterator[Fi
         if member.name not in health.agreeing:
             continue
         for status in statuses(model, member):
-            if status.out_of_reach:
-                reason = of_a_task(Code.AGENT_UNREACHABLE, member.name, status)
+            if status.unreachable:
+                reason = task_status_reason(Code.AGENT_UNREACHABLE, member.name, status)
                 yield _finding(FindingKind.OUT_OF_REACH, reason, member.name)
 
 
@@ -215,10 +222,10 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
         if member.role is not Role.LEARNER or not member.tasks:
             continue
         finding = diagnose_member(model, member, now)
-        view = model.view(member.name)
+        view = model.member_view(member.name)
         responds = view.latest is not None and view.failing_since is None
         dead_or_unreachable = any(
-            status.dead or status.out_of_reach for status in statuses(model, member)
+            status.dead or status.unreachable for status in statuses(model, member)
         )
         start_delayed = finding.kind is FindingKind.STARTING and names_delay_cause(finding.reason)
         if dead_or_unreachable or (start_delayed and not responds):
@@ -228,7 +235,7 @@ def _learner_findings(model: Model, now: float) -> Iterator[Finding]:
 def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     """Return the finding that explains why the member does not serve."""
     name = member.name
-    view = model.view(member.name)
+    view = model.member_view(member.name)
     task_statuses = statuses(model, member)
     # Use the newest task that is not dead, or else the newest task.
     status = next(
@@ -237,7 +244,9 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     )
     silent = view.failing_since is not None
     if status is None:
-        awaits_reconciliation = any(task.id in model.mesos.unaccounted for task in member.tasks)
+        awaits_reconciliation = any(
+            task.id in model.mesos.unreconciled_tasks for task in member.tasks
+        )
         if silent and (member.outside is not None or awaits_reconciliation):
             reason = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
             return _finding(FindingKind.SILENT, reason, name)
@@ -245,10 +254,12 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
             return _diagnose_responding_member(model, member, view, now)
         return _finding(FindingKind.STARTING, not_started_reason(model, member, None, now), name)
     if status.dead:
-        return _finding(FindingKind.DEAD, of_an_end(name, status), name)
-    if status.out_of_reach:
+        return _finding(FindingKind.DEAD, member_death_reason(name, status), name)
+    if status.unreachable:
         probe_failure = view.failure if silent else ""
-        unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=probe_failure)
+        unreachable = task_status_reason(
+            Code.MEMBER_UNREACHABLE, name, status, answer=probe_failure
+        )
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
     if is_readdressed(model, member) and member != seed_of(model.record):
         return _finding(FindingKind.SILENT, address_changed(member), name)
@@ -258,7 +269,7 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     if status.state in (TaskState.STAGING, TaskState.STARTING):
         return _finding(FindingKind.STARTING, not_started_reason(model, member, status, now), name)
     if silent:
-        details = "; ".join(filter(None, (view.failure, status.complaint)))
+        details = "; ".join(filter(None, (view.failure, status.health_problem)))
         return _finding(
             FindingKind.SILENT, Reason(Code.MEMBER_SILENT, member=name, said=details), name
         )
@@ -273,7 +284,7 @@ def _diagnose_responding_member(
     latest = view.latest
     own_cluster_id = model.record.cluster_id
     if view.refusal:
-        code = Code.MEMBER_DISTRUSTS if distrusts(view.refusal) else Code.MEMBER_REFUSES
+        code = Code.MEMBER_DISTRUSTS if is_certificate_error(view.refusal) else Code.MEMBER_REFUSES
         refuses = Reason(code, member=name, said=view.refusal)
         return _finding(FindingKind.NO_ACCESS, refuses, name)
     if latest is None:
@@ -307,13 +318,15 @@ _ALARM_FINDINGS = {
 def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
     """Yield a finding for each NOSPACE or CORRUPT alarm, except the alarm that closes a cluster."""
     name_by_id = {member.id: member.name for member in model.record.members if member.id}
-    attributed_kinds = {alarm.kind for alarm in health.alarms if alarm.member_id != UNKNOWN}
+    attributed_kinds = {
+        alarm.kind for alarm in health.alarms if alarm.member_id != UNKNOWN_MEMBER_ID
+    }
     if model.record.closure is not None:
         attributed_kinds.add(CORRUPT)
     for alarm in health.alarms:
         if is_closing(alarm):
             continue
-        member_unknown = alarm.member_id == UNKNOWN
+        member_unknown = alarm.member_id == UNKNOWN_MEMBER_ID
         # A member that does not know our token yet reveals that there is an alarm, but not whose.
         # Skip such an alarm if one of the same kind is already accounted for.
         if alarm.kind in _ALARM_FINDINGS and not (
@@ -326,7 +339,7 @@ def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
             member_name = name or (
                 placeholder if member_unknown else f"former member {alarm.member_id}"
             )
-            next_action = nospace_remedy(model) if is_nospace else next_step(model)
+            next_action = nospace_remedy(model) if is_nospace else corrupt_alarm_next_step(model)
             yield _finding(kind, Reason(code, member=member_name, remedy=(next_action,)), name)
 
 
@@ -334,7 +347,7 @@ def _corruption_findings(model: Model) -> Iterator[Finding]:
     """Yield findings for members whose data differs, and for comparisons that keep failing."""
     for name, reason in corruption_reasons(model):
         yield _finding(FindingKind.CORRUPT, reason, name)
-    if failure := not_compared(model):
+    if failure := why_not_compared(model):
         yield _finding(FindingKind.NOT_COMPARED, Reason(Code.NOT_COMPARED, said=failure))
 
 
@@ -342,20 +355,20 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
     """Yield a finding if the cluster commits nothing, or else one for each member that lags."""
     if health.agreeing and not progressing(model, now):
         if not health_unknown(model, health, now):
-            failure = model.progress.failure or "not tried yet"
+            failure = model.write_probe.failure or "not tried yet"
             yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=failure))
         return
     stuck_timeout = max(model.settings.stuck_after, FRESH_INTERVALS * model.settings.probe_interval)
-    views = {name: model.view(name) for name in health.agreeing}
+    views = {name: model.member_view(name) for name in health.agreeing}
     committed = max((view.latest.commit_index for view in views.values() if view.latest), default=0)
     for name, view in views.items():
         if view.latest is not None and view.latest.defragmenting:
             continue
         applied = view.latest.applied_index if view.latest else 0
         indexes: dict[str, int] = {"applied": applied, "committed": committed}
-        if committed - applied > BEHIND:
+        if committed - applied > MAX_APPLY_LAG_ENTRIES:
             reason = Reason(Code.MEMBER_BEHIND, member=name, **indexes)
-        elif applied < committed and now - view.moved_at > stuck_timeout:
+        elif applied < committed and now - view.applied_changed_at > stuck_timeout:
             reason = Reason(Code.MEMBER_STUCK, member=name, seconds=stuck_timeout, **indexes)
         else:
             continue
@@ -364,14 +377,14 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
 
 def _access_findings(model: Model) -> Iterator[Finding]:
     """Yield a finding if etcd denies the scheduler access to the member list."""
-    listing = model.membership.listing
+    listing = model.membership.member_list
     if listing is not None and listing.refusal:
         yield _finding(FindingKind.NO_ACCESS, Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal))
 
 
 def _member_list_findings(model: Model) -> Iterator[Finding]:
     """Yield a finding if the member list came from another cluster."""
-    listing = model.membership.listing
+    listing = model.membership.member_list
     own_cluster_id = model.record.cluster_id
     if listing is not None and own_cluster_id and listing.cluster_id != own_cluster_id:
         reason = Reason(Code.LIST_OF_OTHER_CLUSTER, cluster_id=listing.cluster_id)
@@ -380,8 +393,13 @@ def _member_list_findings(model: Model) -> Iterator[Finding]:
 
 def _raft_term_findings(model: Model, now: float) -> Iterator[Finding]:
     """Yield a finding if etcd has held too many elections recently."""
-    if model.terms.flapping(now):
-        reason = Reason(Code.TERM_FLAPPING, rises=RISES, seconds=WINDOW, term=model.terms.highest)
+    if model.terms.is_flapping(now):
+        reason = Reason(
+            Code.TERM_FLAPPING,
+            rises=MAX_TERM_RISES,
+            seconds=FLAPPING_WINDOW_SECONDS,
+            term=model.terms.highest,
+        )
         yield _finding(FindingKind.TERM_FLAPPING, reason)
 
 
@@ -389,11 +407,11 @@ def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
     """Yield findings for weakened protections, backups, restore drills and the change log."""
     if (reason := weakened(model)) is not None:
         yield _finding(FindingKind.PROTECTION, reason)
-    if (reason := check_trouble(model)) is not None:
+    if (reason := backup_check_problem(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
-    if (reason := trouble(model)) is not None:
+    if (reason := backup_problem(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
-    if (reason := drill_trouble(model)) is not None:
+    if (reason := drill_problem(model)) is not None:
         yield _finding(FindingKind.DRILL, reason)
     if (reason := log_lag_warning(model, now)) is not None:
         yield _finding(FindingKind.CHANGE_LOG, reason)
@@ -426,8 +444,8 @@ def _mixed_version_findings(model: Model) -> Iterator[Finding]:
 
 def _security_findings(model: Model, now: float) -> Iterator[Finding]:
     """Yield findings for a record that other ZooKeeper users can access, and for certificates."""
-    if model.exposure:
-        reason = Reason(Code.RECORD_EXPOSED, said=model.exposure)
+    if model.record_exposure:
+        reason = Reason(Code.RECORD_EXPOSED, said=model.record_exposure)
         yield _finding(FindingKind.RECORD_EXPOSED, reason)
     for reason in certificate_warnings(model, now):
         yield _finding(FindingKind.CERTIFICATE, reason)

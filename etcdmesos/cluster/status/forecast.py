@@ -10,20 +10,20 @@ from typing import Any
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.health.availability import (
-    MESOS_NOTICES_WITHIN,
+    MESOS_DETECTION_SECONDS,
     availability,
-    failed,
-    planned_absence,
-    unreported,
+    failed_voters,
+    is_absent_as_planned,
+    is_silent_without_report,
 )
-from etcdmesos.cluster.membership.next_change import blocked
+from etcdmesos.cluster.membership.next_change import membership_change_blocker
 from etcdmesos.cluster.queries.failures import replaced_at
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.reason import Code, Reason, sentence
-from etcdmesos.cluster.reseed.quorum_watch import watch
-from etcdmesos.cluster.rollout.running import missing_backup, next_step_at
+from etcdmesos.cluster.reason import Code, Reason, join_reasons
+from etcdmesos.cluster.reseed.quorum_watch import track_quorum_loss
+from etcdmesos.cluster.rollout.running import next_step_at, rollout_backup_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, Wait
 from etcdmesos.cluster.state.availability import State
@@ -85,7 +85,7 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
         reason for reason in _wait_reasons(model, now) if reason.code not in _COVERED_BY_FORECAST
     )
     details = (
-        sentence([reason])
+        join_reasons([reason])
         for reason in waits
         if reason.code not in _MEMBERSHIP_STEP_CODES or reason.about["said"]
     )
@@ -100,7 +100,7 @@ def forecast(model: Model, now: float) -> Forecast | None:
     """Return what the scheduler will do next if nothing changes, or None if it is idle."""
     current = availability(model, now)
     if model.phase in _REPAIR_PHASES and (recovery := expiry_recovery_reason(model, now)):
-        return Forecast(sentence([recovery]))
+        return Forecast(join_reasons([recovery]))
     if model.phase in _REPAIR_PHASES and current.state is State.DOWN:
         return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
     if model.phase in _REPAIR_PHASES and (replacement := _replacement_forecast(model, now)):
@@ -111,8 +111,8 @@ def forecast(model: Model, now: float) -> Forecast | None:
         reasons(model, now)[:1] if model.phase == "closed" else _wait_reasons(model, now)[:1]
     )
     if first_reason:
-        return Forecast(sentence(first_reason))
-    if missing := ", ".join(member.name for member in failed(model, now)):
+        return Forecast(join_reasons(first_reason))
+    if missing := ", ".join(member.name for member in failed_voters(model, now)):
         return Forecast(f"waiting for {missing} to serve")
     return None
 
@@ -136,13 +136,15 @@ def _alarm_forecast(model: Model, now: float) -> Forecast | None:
     """Return the remedy for the first NOSPACE or CORRUPT alarm, or None without one."""
     for reason in reasons(model, now):
         if reason.code in (Code.ALARM_NOSPACE, Code.ALARM_CORRUPT):
-            return Forecast(sentence(reason.about["remedy"]))
+            return Forecast(join_reasons(reason.about["remedy"]))
     return None
 
 
 def _replacement_forecast(model: Model, now: float) -> Forecast | None:
     """Return which failed member will be replaced first and when, or None."""
-    deadlines = [(at, m.name) for m in failed(model, now) if (at := replaced_at(model, m, now))]
+    deadlines = [
+        (at, m.name) for m in failed_voters(model, now) if (at := replaced_at(model, m, now))
+    ]
     if not deadlines or not assess(model, now).serving:
         return None
     at, name = min(deadlines)
@@ -156,7 +158,7 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
     if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
         return Forecast(str(progress), at)
     blocker = (
-        (missing_backup(model, now) or blocked(model, now))
+        (rollout_backup_blocker(model, now) or membership_change_blocker(model, now))
         if model.phase in _REPAIR_PHASES
         else None
     )
@@ -165,7 +167,7 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
         and blocker.code not in _COVERED_BY_FORECAST
         and not _planned_restart_in_progress(model, now)
     ):
-        return Forecast(f"{progress}; {sentence([blocker])}")
+        return Forecast(f"{progress}; {join_reasons([blocker])}")
     connective = "then"
     if is_rollout and rollout is not None:
         after_settling = f"{model.settings.rollout_settle:g}s after it is back,"
@@ -176,7 +178,9 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
 
 def _planned_restart_in_progress(model: Model, now: float) -> bool:
     """Return whether the scheduler is only waiting for a member that it has restarted."""
-    return any(planned_absence(model, member, now) for member in restarting_members(model, now))
+    return any(
+        is_absent_as_planned(model, member, now) for member in restarting_members(model, now)
+    )
 
 
 def _reseed_forecast(model: Model, now: float) -> Forecast:
@@ -187,14 +191,14 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
     """
     if all_ended(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
         # The scheduler waits for the members to restart with their data.
-        return Forecast(sentence([blocker]))
+        return Forecast(join_reasons([blocker]))
     model, at = _assume_silent_members_lost(model, now)
     for _ in range(_MAX_RESEED_WAITS):
         verdict = gate.permit(model, BeginReseed(), at)
         if not isinstance(verdict, Wait):
             break
         if verdict.until is None:
-            return Forecast(sentence([verdict.reason]))
+            return Forecast(join_reasons([verdict.reason]))
         at = verdict.until
     return Forecast("reseed from the best survivor, unless a quorum returns first", at)
 
@@ -205,11 +209,13 @@ def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]
     A voter that is silent without any reported failure has probably lost its machine.  Mesos will
     mark its task as unreachable after a timeout.
     """
-    silent = [member for member in voters(model.record) if unreported(model, member, now)]
+    silent = [
+        member for member in voters(model.record) if is_silent_without_report(model, member, now)
+    ]
     if not silent:
         return model, now
     reported_at = now + max(
-        0.0, MESOS_NOTICES_WITHIN - min(silent_for(model, member, now) for member in silent)
+        0.0, MESOS_DETECTION_SECONDS - min(silent_for(model, member, now) for member in silent)
     )
     unreachable = (
         evolve(status, state=TaskState.UNREACHABLE)
@@ -219,8 +225,8 @@ def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]
     future_model = evolve(
         model,
         tasks={**model.tasks, **{status.task_id: status for status in unreachable}},
-        lost_at={**model.lost_at, **{member.name: reported_at for member in silent}},
+        member_lost_at={**model.member_lost_at, **{member.name: reported_at for member in silent}},
     )
-    return watch(
+    return track_quorum_loss(
         Context(model=future_model, event=TimerFired(), now=reported_at)
     ).model, reported_at

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.certificates import certificate_request_blocker
-from etcdmesos.cluster.health.availability import returning
-from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.health.availability import is_starting_after_restart
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.reason import Code, sentence
+from etcdmesos.cluster.reason import Code, join_reasons
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import Kill, Launch, ProbeMember, ProbeProgress, Shutdown
 from etcdmesos.cluster.state.events import (
@@ -36,8 +36,16 @@ from etcdmesos.cluster.state.events import (
     TaskUpdated,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step, number_of
-from etcdmesos.cluster.status.backups import backup_news
+from etcdmesos.cluster.state.record import (
+    ChangeKind,
+    Member,
+    MembershipChange,
+    Record,
+    Role,
+    Step,
+    task_number,
+)
+from etcdmesos.cluster.status.backups import backup_changes
 from etcdmesos.cluster.status.closing import closure_history
 from etcdmesos.cluster.status.corruption import corruption_history
 from etcdmesos.cluster.status.defrag import defrag_changes
@@ -48,12 +56,12 @@ from etcdmesos.cluster.status.leftovers import leftover_history
 from etcdmesos.cluster.status.progress import planned_work
 from etcdmesos.cluster.status.reseed import reseed_history
 from etcdmesos.cluster.status.restore import restore_history
-from etcdmesos.cluster.status.schedulers import scheduler_news
+from etcdmesos.cluster.status.schedulers import scheduler_history
 from etcdmesos.cluster.status.timelines import timeline_history
-from etcdmesos.cluster.status.verdict import verdict_news
+from etcdmesos.cluster.status.verdict import verdict_history
 from etcdmesos.cluster.status.why import reasons
-from etcdmesos.cluster.volumes import gone_with_agents
-from etcdmesos.mesos.tasks import ALIVE, HEARSAY
+from etcdmesos.cluster.volumes import volumes_lost_with_agents
+from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE
 from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.statemachine.step import Step as StepResult
 
@@ -98,7 +106,7 @@ def history_of(
         *_backup_history(before, step.model),
         *timeline_history(before, step.model),
         *ignored_flag_history(event, before, step.model),
-        *scheduler_news(before, step.model),
+        *scheduler_history(before, step.model),
         *restore_history(baseline, step.model),
         *closure_history(before, step.model, now),
         *_launch_blocker_history(before, step.model),
@@ -106,7 +114,7 @@ def history_of(
         *slow_leader_history(before, step.model),
         *_etcd_leader_history(before, step.model),
         *_phase_history(before, step.model, now),
-        *verdict_news(before, step.model, now),
+        *verdict_history(before, step.model, now),
     ]
 
 
@@ -118,20 +126,20 @@ def _certificate_refusal_history(event: Event, before: Model) -> Iterator[Histor
 
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield a warning for volumes that were dropped because their agents were marked as gone."""
-    for reason in gone_with_agents(before.record, after):
+    for reason in volumes_lost_with_agents(before.record, after):
         text = str(reason)
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, warning=True, reason=code)
 
 
 def _backup_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    for text, warning in backup_news(before, after):
+    for text, warning in backup_changes(before, after):
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=text, warning=warning)
 
 
 def _defrag_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     for reason, warning in defrag_changes(before, after):
-        text = sentence([reason])
+        text = join_reasons([reason])
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
 
@@ -155,7 +163,7 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
         return
     phase_reasons = reasons(after, now)
     availability = after.availability
-    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or sentence(phase_reasons)}"
+    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or join_reasons(phase_reasons)}"
     about: dict[str, str | bool] = {"phase": after.phase}
     if availability.commits or availability.state is not State.UNKNOWN:
         about["serving"] = availability.commits
@@ -188,7 +196,7 @@ def _term_and_leader(model: Model) -> tuple[int, str]:
     The highest term counts, because a member that lags may still name the previous leader.  The
     name is "" if the leader is dead or has no quorum, or while a seed starts a new cluster.
     """
-    reports = [view.latest for view in model.views.values() if view.latest is not None]
+    reports = [view.latest for view in model.member_views.values() if view.latest is not None]
     own_reports = [
         report
         for report in reports
@@ -198,7 +206,9 @@ def _term_and_leader(model: Model) -> tuple[int, str]:
     cluster_down = model.availability.state is State.DOWN and not model.availability.commits
     if cluster_down or seed_of(model.record) is not None:
         return term, ""
-    live_name_by_id = {m.id: m.name for m in model.record.members if m.id and not model.ended(m)}
+    live_name_by_id = {
+        m.id: m.name for m in model.record.members if m.id and not model.has_exited(m)
+    }
     return term, live_name_by_id.get(leader, "")
 
 
@@ -238,7 +248,10 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
         status.healthy,
     ):
         return
-    is_own_task = before.record.owner(status.task_id) is not None or status.task_id in before.kills
+    is_own_task = (
+        before.record.member_of_task(status.task_id) is not None
+        or status.task_id in before.pending_kills
+    )
     # The tasks of former members are reconciled repeatedly for as long as their volumes exist.
     # Skip those replies, which have no UUID, unless the task is alive.
     if not (is_own_task or status.uuid or status.state in ALIVE):
@@ -248,19 +261,23 @@ def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Itera
         health = ", healthy" if status.healthy else ", unhealthy"
     message = f": {_single_line(status.message)}" if status.message else ""
     text = f"{status.task_id} is {status.state.value}{health}{message}"
-    is_failing = status.over or status.out_of_reach or status.healthy is False
-    owner = before.record.owner(status.task_id)
-    starting = owner is not None and status.state in ALIVE and returning(before, owner, now)
+    is_failing = status.terminal or status.unreachable or status.healthy is False
+    owner = before.record.member_of_task(status.task_id)
+    starting = (
+        owner is not None
+        and status.state in ALIVE
+        and is_starting_after_restart(before, owner, now)
+    )
     warning = is_failing and not starting and _is_expected_to_run(status.task_id, before.record)
     yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning)
 
 
 def _is_expected_to_run(task_id: str, record: Record) -> bool:
     """Return whether the task should be running, so that its exit or bad health is a failure."""
-    owner = record.owner(task_id)
+    owner = record.member_of_task(task_id)
     if owner is None or record.uninstalling:
         return False
-    return not owner.renewal and owner.name != departing(record)
+    return not owner.renewal and owner.name != member_in_planned_removal(record)
 
 
 def _describe_event(event: Event) -> str:
@@ -308,7 +325,7 @@ def _presumed_death_history(before: Member, after: Member) -> Iterator[HistoryEn
             continue
         if not task.ended:
             text = f"{after.name} was considered dead, but is still running"
-        elif task.ended in [state.value for state in HEARSAY]:
+        elif task.ended in [state.value for state in PRESUMED_GONE]:
             text = f"{after.name} is considered dead ({task.ended}) because it does not answer"
         else:
             continue
@@ -340,12 +357,12 @@ def _membership_change_history(before: Record, after: Record) -> Iterator[Histor
         )
 
 
-def _changed_member_name(change: Change) -> str:
+def _changed_member_name(change: MembershipChange) -> str:
     """Return the name of the member that `change` affects, or its etcd ID if it has no name."""
     return change.member or f"member {change.id}"
 
 
-def _change_succeeded(change: Change, after: Record) -> bool:
+def _change_succeeded(change: MembershipChange, after: Record) -> bool:
     """Return whether the record shows that the membership change has taken effect."""
     member = after.member(change.member)
     if member is None or member.step is Step.REMOVING:
@@ -361,8 +378,8 @@ def _command_history(step: StepResult[Model, Record]) -> Iterator[HistoryEntry]:
         if isinstance(command, Launch):
             for task in command.tasks:
                 text = f"launching {task.id} on agent {task.agent_id}"
-                member = step.model.record.owner(task.id)
-                is_restart = number_of(task.id) > 1
+                member = step.model.record.member_of_task(task.id)
+                is_restart = task_number(task.id) > 1
                 about = (
                     {"repair": f"restarted {member.name} with its data"}
                     if member and is_restart

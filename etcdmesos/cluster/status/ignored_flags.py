@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.migration.decisions import taken_in
+from etcdmesos.cluster.migration.decisions import with_adopted_cluster
 from etcdmesos.cluster.queries.new_cluster import is_new
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode, launch_tls_mode
 from etcdmesos.cluster.reason import Code, Reason
@@ -30,7 +30,7 @@ def ignored_origin_flags(model: Model) -> Iterator[Reason]:
     settings = model.settings
     if not (blocker := _bootstrap_blocker(model)):
         return
-    adopting = record.move is not None and not (record.moves_out or record.uninstalling)
+    adopting = record.move is not None and not (record.is_moving_out or record.uninstalling)
     if settings.adopt and not adopting:
         yield Reason(Code.FLAG_IGNORED, flag="-adopt", said=blocker)
     if settings.restore.source is not None:
@@ -57,10 +57,12 @@ def deferred_tls_warnings(model: Model) -> Iterator[Reason]:
     """Yield a warning if new members cannot require TLS, because adopted members do not use it."""
     record = model.record
     settings = model.settings
-    if not record.moves_out and launch_tls_mode(record, settings) != configured_tls_mode(settings):
+    if not record.is_moving_out and launch_tls_mode(record, settings) != configured_tls_mode(
+        settings
+    ):
         yield Reason(Code.TLS_NOT_ENFORCED)
 
 
-def deferred_by_adoption(model: Model, found: FoundCluster) -> Iterator[Reason]:
+def tls_warnings_after_adoption(model: Model, found: FoundCluster) -> Iterator[Reason]:
     """Yield the warnings about TLS that would apply once the cluster `found` is adopted."""
-    return deferred_tls_warnings(taken_in(model, found, 0.0))
+    return deferred_tls_warnings(with_adopted_cluster(model, found, 0.0))

@@ -12,7 +12,7 @@ from typing import Any
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts, returned_data
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
-from etcdmesos.cluster.queries.revisions import BUMP
+from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
@@ -30,7 +30,7 @@ def leftover_stats(model: Model) -> list[dict[str, Any]]:
             "state": _leftover_state(model, leftover),
             "base_revision": leftover.base,
             "revision": leftover.revision or None,
-            "writes": describe_unique_writes(leftover),
+            "writes": count_unique_writes(leftover),
             "until": _expiry_time(leftover),
             "backup": backup_of(model, leftover),
             "failure": leftover.failure or _upload_failure(model, leftover),
@@ -56,13 +56,13 @@ def _leftover_state(model: Model, leftover: Leftover) -> str:
     return "measuring" if is_running(model, leftover) else "awaited"
 
 
-def describe_unique_writes(leftover: Leftover) -> int | None:
+def count_unique_writes(leftover: Leftover) -> int | None:
     """Return how many revisions the leftover has that the cluster lacks, or None if unknown.
 
     A difference of BUMP or more comes from the revision bump of a restore, not from writes.
     """
     count = max(0, leftover.revision - leftover.base)
-    return count if leftover.revision and leftover.base and count < BUMP else None
+    return count if leftover.revision and leftover.base and count < REVISION_BUMP else None
 
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
@@ -80,7 +80,7 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
     if leftover.revision:
         details["said"] = _upload_failure(model, leftover)
-        if (writes := describe_unique_writes(leftover)) is None:
+        if (writes := count_unique_writes(leftover)) is None:
             return Reason(Code.WRITES_MAY_BE_LOST, **details)
         return Reason(Code.WRITES_LOST, count=writes, **details)
     if leftover.failure:

@@ -8,7 +8,7 @@ from etcdmesos.cluster.state.model import Model
 
 
 @frozen(kw_only=True)
-class Written:
+class TaskLocation:
     """The IDs that locate a task's sandbox."""
 
     task: str
@@ -16,7 +16,7 @@ class Written:
     executor_id: str
 
 
-def written_by(model: Model, member: str, *, before: bool = False) -> Written | None:
+def find_log_task(model: Model, member: str, *, before: bool = False) -> TaskLocation | None:
     """Return the member's last task, or the previous one if `before` is set.
 
     This also finds members that have been replaced.  Return None if no such task is known.  A
@@ -50,4 +50,4 @@ def written_by(model: Model, member: str, *, before: bool = False) -> Written | 
         agent = agent_by_task.get(f"{member}-{number}", agent)
     task = f"{member}-{number}"
     # An executor has the name of its task.
-    return Written(task=task, agent_id=agent, executor_id=task) if number else None
+    return TaskLocation(task=task, agent_id=agent, executor_id=task) if number else None

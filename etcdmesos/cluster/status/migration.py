@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.migration.adoption import objections, refusals
-from etcdmesos.cluster.migration.failures import stopped
+from etcdmesos.cluster.migration.adoption import adoption_blockers, peer_handshake_blockers
+from etcdmesos.cluster.migration.failures import adoption_retry_blocker
 from etcdmesos.cluster.queries.launch_config import etcd_options
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.cluster.status.ignored_flags import deferred_tls_warnings
 from etcdmesos.cluster.tasks.launch import initial_cluster
-from etcdmesos.etcd.members import bracketed, secure_options
+from etcdmesos.etcd.members import bracketed, etcd_tls_options
 
 
 def adoption_reasons(model: Model) -> Iterator[Reason]:
@@ -30,8 +30,8 @@ def adoption_reasons(model: Model) -> Iterator[Reason]:
     yield Reason(Code.NOT_TAKEN_IN, urls=model.settings.adopt)
     if view.failure:
         yield Reason(Code.OUTSIDERS_NOT_FOUND, said=view.failure)
-    elif view.found is not None:
-        yield from objections(model, view.found, view.found_at)
+    elif view.found_cluster is not None:
+        yield from adoption_blockers(model, view.found_cluster, view.found_at)
 
 
 def move_reasons(model: Model) -> Iterator[Reason]:
@@ -43,7 +43,7 @@ def move_reasons(model: Model) -> Iterator[Reason]:
         return
     if move.stage is MoveStage.OUT:
         in_mesos = tuple(member.name for member in record.members if member.outside is None)
-        if command_line(model):
+        if external_start_command(model):
             yield Reason(Code.START_OUTSIDER, member=external[-1].name)
         elif in_mesos:
             yield Reason(Code.MOVING_OUT, members=in_mesos)
@@ -51,8 +51,8 @@ def move_reasons(model: Model) -> Iterator[Reason]:
         yield Reason(Code.LAST_OUTSIDER, member=external[0].name)
     elif external:
         yield Reason(Code.MOVING_IN, members=tuple(member.name for member in external))
-    if stopped(model) is not None and model.adoption.found is not None:
-        yield from refusals(model.adoption.found)
+    if adoption_retry_blocker(model) is not None and model.adoption.found_cluster is not None:
+        yield from peer_handshake_blockers(model.adoption.found_cluster)
     yield from deferred_tls_warnings(model)
 
 
@@ -70,21 +70,21 @@ def external_member_stats(model: Model) -> dict[str, Any] | None:
         "may_be_stopped": [
             {"name": former.name, "client_url": former.client_url} for former in record.left_outside
         ],
-        "start": command_line(model),
+        "start": external_start_command(model),
         "certificate": certificate_command(model),
     }
 
 
-def command_line(model: Model) -> str:
+def external_start_command(model: Model) -> str:
     """Return the etcd command with which the operator starts the next external member.
 
     Return "" if no external member waits to be started, or if etcd does not list it yet.
     """
     member = learner(model.record)
-    listing = model.membership.listing
+    listing = model.membership.member_list
     if member is None or member.outside is None or member.step is not Step.LAUNCHING:
         return ""
-    if listing is None or listing.entry(member.id) is None:
+    if listing is None or listing.by_id(member.id) is None:
         return ""
     address = _listen_address(member)
     client_port = member.peer_port - 1
@@ -111,7 +111,7 @@ def _tls_flags(model: Model, member: Member) -> tuple[str, ...]:
     """Return etcd's TLS flags for an external member, or none if it does not use TLS."""
     if member.scheme != "https":
         return ()
-    return secure_options(
+    return etcd_tls_options(
         certificate=f"{member.name}.crt",
         key=f"{member.name}.key",
         authorities="ca.crt",
@@ -126,7 +126,7 @@ def certificate_command(model: Model) -> str:
     Return "" if there is no such member, or if it needs no certificate.
     """
     member = learner(model.record)
-    if not command_line(model) or member is None or member.scheme != "https":
+    if not external_start_command(model) or member is None or member.scheme != "https":
         return ""
     host_names = f"{member.host},{members_name(model.record.framework_name)}"
     return shlex.join(["etcd-mesos-ctl", "client-cert", member.name, f"-serves={host_names}"])

@@ -11,21 +11,21 @@ from typing import Any
 
 from attrs import frozen
 
-from etcdmesos.cluster.defrag.running import member_asked
+from etcdmesos.cluster.defrag.running import current_defrag_member
 from etcdmesos.cluster.health.availability import (
     availability,
-    moving_leader,
-    planned_absence,
-    returning,
+    is_absent_as_planned,
+    is_starting_after_restart,
+    leader_transfer_settling,
 )
-from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.planned_restart import in_turn
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.membership.planned_restart import in_restart_order
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
-from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
@@ -33,8 +33,8 @@ from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, 
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.status.entry import step_in_words
-from etcdmesos.cluster.uninstall import tasks_left
+from etcdmesos.cluster.status.entry import describe_current_step
+from etcdmesos.cluster.uninstall import tasks_to_stop
 
 ROLLOUT = "rollout"
 
@@ -50,7 +50,7 @@ class Progress:
     """The number of steps that are done."""
 
     def __str__(self) -> str:
-        return step_in_words(self.to_json())
+        return describe_current_step(self.to_json())
 
     def to_json(self) -> dict[str, Any]:
         """Return the field `under_way` of /v1/status, with each step marked done, now or next."""
@@ -78,7 +78,7 @@ def planned_work(model: Model, now: float) -> str:
         return ""
     if (progress := progress_of(model, now)) is not None:
         return f"planned work: {progress}"
-    return "planned work: moving the leadership" if moving_leader(model, now) else ""
+    return "planned work: moving the leadership" if leader_transfer_settling(model, now) else ""
 
 
 def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
@@ -135,9 +135,9 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     record = model.record
     joining = learner(model.record)
     if (
-        record.moves_out
+        record.is_moving_out
         and not in_progress(model, Operation.MEMBERSHIP, now)
-        and not any(m.leaves_alone for m in record.members)
+        and not any(m.leaves_individually for m in record.members)
     ):
         return None  # the operator has to start the next external member
     being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
@@ -145,8 +145,10 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     to_replace = next(
         (m.name for m in leaving_order if m.leaving and being_removed in ("", m.name)), ""
     )
-    staying = [member for member in record.members if member.name != departing(record)]
-    others_alive = not any(model.ended(member) for member in staying)
+    staying = [
+        member for member in record.members if member.name != member_in_planned_removal(record)
+    ]
+    others_alive = not any(model.has_exited(member) for member in staying)
     if not others_alive or not record.served:
         return None
     has_extra_voter = len(voters(record)) > record.target_size
@@ -155,7 +157,7 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
         # Only the removal is left.
         if not to_replace:
             return Progress("shrinking the cluster", (f"remove {being_removed or 'a member'}",), 0)
-        external = external_members(record) if record.moves_out else ()
+        external = external_members(record) if record.is_moving_out else ()
         newcomer = (
             external[-1] if external else max(record.members, key=lambda member: member.number)
         )
@@ -193,10 +195,10 @@ def _add_steps_done(model: Model, joining: Member) -> int:
 def _defrag_progress(model: Model) -> Progress | None:
     """Return the progress of the defragmentation, or None if none is running."""
     run = model.defrag
-    if run is None or not run.under_way:
+    if run is None or not run.in_progress:
         return None
     # The member that is being defragmented comes first, and the leader last.
-    remaining = sorted(run.left, key=lambda name: name != member_asked(model))
+    remaining = sorted(run.remaining, key=lambda name: name != current_defrag_member(model))
     names = (*(result.member for result in run.done), *remaining)
     disarm_step = () if run.early else ("disarm the alarm",)
     steps = (*(f"defragment {name}" for name in names), *disarm_step)
@@ -208,9 +210,11 @@ def restarting_members(model: Model, now: float) -> list[Member]:
 
     A member that is already out of service comes first.  The others follow in restart order.
     """
-    members = [m for m in voters(model.record) if m.renewal or returning(model, m, now)]
-    ordered = in_turn(members, assess(model, now))
-    return sorted(ordered, key=lambda member: not planned_absence(model, member, now))
+    members = [
+        m for m in voters(model.record) if m.renewal or is_starting_after_restart(model, m, now)
+    ]
+    ordered = in_restart_order(members, assess(model, now))
+    return sorted(ordered, key=lambda member: not is_absent_as_planned(model, member, now))
 
 
 def _rollout_progress(model: Model, now: float) -> Progress | None:
@@ -219,11 +223,11 @@ def _rollout_progress(model: Model, now: float) -> Progress | None:
     active = restarting_members(model, now)
     if rollout is None or rollout.stopped:
         return _restart_progress(active[0]) if active else None
-    outdated_names = outdated(model)
+    outdated_names = outdated_voters(model)
     waiting = [m for m in voters(model.record) if m.name in outdated_names and m not in active]
     if not active and (rollout.paused or not waiting):
         return None
-    remaining = [*active, *in_turn(waiting, assess(model, now))]
+    remaining = [*active, *in_restart_order(waiting, assess(model, now))]
     done = [m for m in _relaunched_voters(rollout, model.record) if m not in remaining]
     return Progress(ROLLOUT, tuple(f"update {m.name}" for m in (*done, *remaining)), len(done))
 
@@ -280,7 +284,7 @@ def _rollback_progress(model: Model) -> Progress | None:
 
     The first two steps only prepare the operator's request.  The others are saved as a reseed.
     """
-    request = model.restore_prepared()
+    request = model.pending_rollback()
     reseed = model.record.reseed
     if request is None and not (reseed is not None and reseed.is_rollback):
         return None
@@ -305,9 +309,9 @@ def _uninstall_progress(model: Model, _now: float) -> Progress:
     steps = ["stop the tasks", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")
-    if model.framework_is_over:
+    if model.framework_uninstalled:
         done = 2
-    elif tasks_left(model):
+    elif tasks_to_stop(model):
         done = 0
     else:
         done = 1

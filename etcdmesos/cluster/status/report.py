@@ -14,7 +14,7 @@ from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.queries.revisions import highest_revision
-from etcdmesos.cluster.reason import sentence
+from etcdmesos.cluster.reason import join_reasons
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
@@ -27,7 +27,7 @@ from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.migration import external_member_stats
 from etcdmesos.cluster.status.progress import progress_of
 from etcdmesos.cluster.status.restore import restore_stats
-from etcdmesos.cluster.status.why import reasons, standing_by, why
+from etcdmesos.cluster.status.why import describe_standby, reasons, why
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
@@ -52,7 +52,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "holder": model.leadership.holder,
         "phase": model.phase,
         "phase_seconds": round(now - model.phase_since, 3),
-        "why": sentence(phase_reasons),
+        "why": join_reasons(phase_reasons),
         "reason": str(phase_reasons[0].code),
         "reasons": [reason.to_json() for reason in phase_reasons],
         "cluster_name": record.cluster_name,
@@ -84,13 +84,13 @@ def stats(model: Model, now: float) -> dict[str, Any]:
                 "text": finding.text,
                 "reason": str(finding.reason.code),
             }
-            for finding in found(model, now)
+            for finding in current_findings(model, now)
         ],
         "members": members(model, now),
     }
 
 
-def found(model: Model, now: float) -> list[Finding]:
+def current_findings(model: Model, now: float) -> list[Finding]:
     """Return the cluster's findings.  A standby has none, because it does not probe the members."""
     return [] if role(model) == STANDBY else findings(model, assess(model, now), now)
 
@@ -117,7 +117,7 @@ def volumes(model: Model, now: float) -> list[dict[str, Any]]:
             member.name,
             member.hostname,
             member.volume,
-            "member is dead" if model.ended(member) else "in use",
+            "member is dead" if model.has_exited(member) else "in use",
         )
         for member in record.members
     ]
@@ -145,7 +145,7 @@ def volumes(model: Model, now: float) -> list[dict[str, Any]]:
 def health(model: Model, now: float) -> tuple[bool, str]:
     """Return whether the cluster serves reads and writes, and a one-line explanation."""
     if role(model) == STANDBY:
-        return False, f"not known to this scheduler: {standing_by(model)}"
+        return False, f"not known to this scheduler: {describe_standby(model)}"
     state = assess(model, now)
     if state.serving and state.alarms:
         return False, f"refuses writes, {model.phase}: {why(model, now)}"
@@ -168,7 +168,7 @@ def role(model: Model) -> str:
 
 def _member_json(model: Model, member: Member, state: Assessment, now: float) -> dict[str, Any]:
     """Describe one member for GET /members."""
-    latest = model.view(member.name).latest
+    latest = model.member_view(member.name).latest
     if latest is not None and latest.cluster_id != model.record.cluster_id:
         latest = None  # from another cluster, or from a new one that is not announced yet
     task_state = _task_state(model, member)

@@ -11,14 +11,14 @@ from typing import Any
 
 from attrs import asdict, evolve
 
-from etcdmesos.cluster.health.availability import unseen
+from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import last_report, silent_for, statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import awaiting_snapshot, not_held, not_released
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.seed import unverified
-from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
+from etcdmesos.cluster.reseed.seed import seed_verification_blocker
+from etcdmesos.cluster.reseed.stages import decide_once_held, seed_exited_or_timed_out
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -28,9 +28,9 @@ from etcdmesos.cluster.safety.acts import (
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
 from etcdmesos.cluster.state.restore import (
-    Restored,
+    CompletedRestore,
 )
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.restore import (
@@ -71,7 +71,12 @@ def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
         if any(status.state is TaskState.RUNNING for status in statuses(model, member))
     )
     quorum_responds = has_quorum(len(all_voters) - len(silent), len(all_voters))
-    if running and not quorum_responds and model.quorum_watch is None and not unseen(model, now):
+    if (
+        running
+        and not quorum_responds
+        and model.quorum_watch is None
+        and not voters_hidden_from_scheduler(model, now)
+    ):
         yield Reason(Code.MESOS_TO_REPORT, members=running)
 
 
@@ -89,7 +94,7 @@ def reseed_reasons(model: Model, now: float) -> tuple[Reason, ...]:
         for name, failure in reseed.failures.items()
     )
     headline = Reason(Code.RESEEDING, generation=reseed.generation, said=reseed.why)
-    if reseed.living and reseed.point is not None:
+    if reseed.cluster_was_serving and reseed.point is not None:
         headline = Reason(Code.SETTING_BACK, **restore_point_fields(reseed.point))
     return (headline, *_REASONS_BY_STAGE[reseed.stage](model, reseed, now), *seed_failures)
 
@@ -113,7 +118,7 @@ def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
     if pending := _names(not_held(model)):
         yield Reason(Code.WAITING_FOR_HOLD, members=pending)
         return
-    next_action = next_in_hold(model, reseed, now)
+    next_action = decide_once_held(model, reseed, now)
     verdict = (
         next_action if isinstance(next_action, Wait) else gate.permit(model, StopOldCluster(), now)
     )
@@ -128,26 +133,26 @@ def _copying_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reas
     if reseed.point is None:
         yield Reason(Code.WAITING_FOR_COPY, member=reseed.seed)
         return
-    details = {**restore_point_fields(reseed.point), "said": model.restoring.failure}
+    details = {**restore_point_fields(reseed.point), "said": model.restore_view.failure}
     yield Reason(Code.WAITING_FOR_FETCH, member=reseed.seed, **details)
 
 
 def _extending_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
     """Yield that the seed's data is being extended with revisions from the change log."""
     search = change_log.last_search(model)
-    last_revision = search.found.last if search is not None else ""
+    last_revision = search.continuation.last if search is not None else ""
     yield Reason(Code.WAITING_FOR_EXTENSION, member=reseed.seed, revision=last_revision)
 
 
 def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
     """Yield what the seed must still show before it counts as the new cluster."""
     seed = model.record.member(reseed.seed)
-    failed_check = unverified(model, seed) if seed is not None else None
+    failed_check = seed_verification_blocker(model, seed) if seed is not None else None
     yield Reason(Code.WAITING_FOR_SEED, member=reseed.seed)
     if failed_check is not None:
         yield failed_check
-    if seed is not None and overdue(model, seed, now):
-        yield from _discard_blockers(model, DiscardSeed(seed, model.reseeding.since), now)
+    if seed is not None and seed_exited_or_timed_out(model, seed, now):
+        yield from _discard_blockers(model, DiscardSeed(seed, model.reseed_view.since), now)
     if not reseed.proven:
         yield Reason(Code.OLD_MEMBERS_MAY_SERVE)
 
@@ -167,12 +172,12 @@ _REASONS_BY_STAGE: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterato
 }
 
 
-def of_a_reseeding(reseed: Reseeded) -> str:
+def describe_reseed(reseed: CompletedReseed) -> str:
     """Describe a successful reseed, and which writes may be missing."""
     return f"{iso(reseed.at)}: {_describe_reseed_action(reseed)}.  {_describe_reseed_data(reseed)}"
 
 
-def _describe_reseed_action(reseed: Reseeded) -> str:
+def _describe_reseed_action(reseed: CompletedReseed) -> str:
     """Say from which data the cluster was reseeded, and why."""
     why = "at an operator's request" if reseed.by_operator else f"because {reseed.why}"
     source = (
@@ -181,12 +186,16 @@ def _describe_reseed_action(reseed: Reseeded) -> str:
     return f"reseeded from {source} {why}"
 
 
-def _describe_reseed_data(reseed: Reseeded) -> str:
+def _describe_reseed_data(reseed: CompletedReseed) -> str:
     """Say which writes the reseed recovered, and which may be missing."""
     sentences = []
-    if reseed.recovered:
+    if reseed.recovered_revisions:
         source = "the backup and the change log" if reseed.backup else "the change log"
-        count = "1 more was" if reseed.recovered == 1 else f"{reseed.recovered} more were"
+        count = (
+            "1 more was"
+            if reseed.recovered_revisions == 1
+            else f"{reseed.recovered_revisions} more were"
+        )
         survivor_text = f"The best survivor had revision {reseed.survivor_revision}"
         sentences.append(f"{survivor_text}, and {count} recovered from {source}.")
     if reseed.log_fault:
@@ -201,16 +210,16 @@ def _describe_reseed_data(reseed: Reseeded) -> str:
     return "  ".join(sentences)
 
 
-def _reseed_json(reseed: Reseeded) -> dict[str, Any]:
+def _reseed_json(reseed: CompletedReseed) -> dict[str, Any]:
     """Describe a successful reseed for /stats.  Omit the change log's fields if empty."""
-    fields = {**asdict(reseed), "recovered": reseed.recovered}
+    fields = {**asdict(reseed), "recovered": reseed.recovered_revisions}
     unused = {name for name in ("survivor_revision", "recovered", "log_fault") if not fields[name]}
     fields = {name: value for name, value in fields.items() if name not in unused}
     return {
         **fields,
         "at": iso(reseed.at),
         "past": list(reseed.past),
-        "text": of_a_reseeding(reseed),
+        "text": describe_reseed(reseed),
     }
 
 
@@ -227,18 +236,18 @@ def reseed_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
     for latest in after.reseeds[-1:]:
         if all(known.generation != latest.generation for known in before.reseeds):
-            result = result_of(latest)
+            result = recovery_history_entry(latest)
             yield evolve(result, about={**about, **result.about})
 
 
-def result_of(recovery: Reseeded | Restored) -> HistoryEntry:
+def recovery_history_entry(recovery: CompletedReseed | CompletedRestore) -> HistoryEntry:
     """Return the history entry for a successful reseed or restore."""
-    if isinstance(recovery, Reseeded):
+    if isinstance(recovery, CompletedReseed):
         about = {
             "repair": _describe_reseed_action(recovery),
             "data": _describe_reseed_data(recovery),
         }
-        text = of_a_reseeding(recovery)
+        text = describe_reseed(recovery)
         return HistoryEntry(kind=HistoryKind.RESEED, text=text, warning=True, about=about)
     return restore_result(recovery)
 

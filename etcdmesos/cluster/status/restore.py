@@ -12,26 +12,26 @@ from attrs import asdict
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.undo import repeat_note
-from etcdmesos.cluster.cutover import left_behind
-from etcdmesos.cluster.placement.offered import excluded
+from etcdmesos.cluster.cutover import describe_data_locations
+from etcdmesos.cluster.placement.offered import excluded_agent_reasons
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.seed import unverified
+from etcdmesos.cluster.reseed.seed import seed_verification_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DiscardSeed, RestoreOverLiving
 from etcdmesos.cluster.safety.origin import unchecked_flag_blocker
-from etcdmesos.cluster.snapshot_download import awaits_answer
-from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.snapshot_download import backup_command_in_progress
+from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.state.restore import (
     CLOSED,
     NOT_CLOSED,
+    CompletedRestore,
     Restore,
-    Restored,
     RestoreDetails,
     RestorePoint,
     RestoreStage,
@@ -50,7 +50,7 @@ def restore_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     return (headline, *_REASONS_BY_STAGE[restore.stage](model, restore, now), *previous_failure)
 
 
-def of_the_failure(model: Model) -> Reason | None:
+def abandoned_restore_reason(model: Model) -> Reason | None:
     """Return why the restore was abandoned, or None if it was not."""
     restore = model.record.restore
     if restore is None or restore.stage is not RestoreStage.FAILED:
@@ -60,10 +60,10 @@ def of_the_failure(model: Model) -> Reason | None:
 
 def _choosing_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     """Yield why no backup is chosen yet: a blocker, a retry delay, or a running check."""
-    backoff_seconds = model.restoring.again_at - now
+    backoff_seconds = model.restore_view.retry_at - now
     if (reason := restore_blocker(model)) is not None:
         yield reason
-    elif backoff_seconds > 0 and not awaits_answer(model):
+    elif backoff_seconds > 0 and not backup_command_in_progress(model):
         yield Reason(Code.RESTORE_BACKOFF, left=backoff_seconds, attempt=restore.attempts + 1)
     else:
         yield Reason(Code.CHECKING_BACKUP)
@@ -81,7 +81,7 @@ def restore_point_fields(point: RestorePoint) -> dict[str, str | int]:
 
 def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the operator's request for a rollback waits for before the rollback begins."""
-    request = model.restore_prepared()
+    request = model.pending_rollback()
     if request is None:
         return
     yield Reason(Code.SET_BACK_SOON, source=str(request.source))
@@ -94,7 +94,7 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
 def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     """Yield that the backup has passed its check, and why its member is not launched yet."""
     yield Reason(Code.BACKUP_SOUND, **_chosen_point_fields(restore))
-    excluded_agents = tally(excluded(model, 1, now))
+    excluded_agents = describe_exclusions(excluded_agent_reasons(model, 1, now))
     yield (
         restore_blocker(model)
         or new_cluster_blocker(model)
@@ -105,7 +105,7 @@ def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[R
 
 def _fetching_reasons(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
     """Yield that the seed member is fetching the backup, with the last failure if there is one."""
-    failure = model.restoring.failure
+    failure = model.restore_view.failure
     yield Reason(
         Code.WAITING_FOR_FETCH,
         member=_seed_name(model),
@@ -120,9 +120,9 @@ def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Rea
         Code.WAITING_FOR_RESTORED, member=_seed_name(model), **_chosen_point_fields(restore)
     )
     seed = model.record.members[0]
-    if (failed_check := unverified(model, seed)) is not None:
+    if (failed_check := seed_verification_blocker(model, seed)) is not None:
         yield failed_check
-        if blocker := gate.blocker(model, DiscardSeed(seed, model.restoring.since), now):
+        if blocker := gate.blocker(model, DiscardSeed(seed, model.restore_view.since), now):
             yield blocker
 
 
@@ -146,7 +146,7 @@ _REASONS_BY_STAGE: Mapping[RestoreStage, Callable[[Model, Restore, float], Itera
 }
 
 
-def of_a_restore(restore: Restored) -> str:
+def describe_restore(restore: CompletedRestore) -> str:
     """Describe a successful restore, and which writes are missing."""
     return (
         f"{iso(restore.at)}: {_describe_restore_action(restore)}.  "
@@ -154,7 +154,7 @@ def of_a_restore(restore: Restored) -> str:
     )
 
 
-def _describe_restore_action(restore: Restored) -> str:
+def _describe_restore_action(restore: CompletedRestore) -> str:
     """Say from which backup the cluster was restored, and why."""
     origin = f"from {restore.source} of {iso(restore.taken_at)}"
     if restore.details.point_in_time:
@@ -165,7 +165,7 @@ def _describe_restore_action(restore: Restored) -> str:
     return f"restored {origin}, {cause}"
 
 
-def _describe_restore_data(restore: Restored) -> str:
+def _describe_restore_data(restore: CompletedRestore) -> str:
     """Say which writes the restored cluster lacks, with warnings and how to undo it."""
     caveat = _describe_caveats(restore.details)
     skipped = _describe_skipped_backups(restore.details)
@@ -194,10 +194,10 @@ def _describe_restore_data(restore: Restored) -> str:
 
 def _data_locations(members: tuple[Member, ...]) -> str:
     """List the sandboxes that have the data of `members` until Mesos deletes them."""
-    return "; ".join(left_behind(members))
+    return "; ".join(describe_data_locations(members))
 
 
-def to_copy(members: tuple[Member, ...]) -> tuple[Reason, ...]:
+def data_left_behind_reasons(members: tuple[Member, ...]) -> tuple[Reason, ...]:
     """Return a warning that says where the dead members' data is, or () if they have none.
 
     The operator must copy it soon.  The fuller an agent's disk, the sooner the agent deletes old
@@ -233,7 +233,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
     }
 
 
-def _restore_json(record: Record, restore: Restored) -> dict[str, Any]:
+def _restore_json(record: Record, restore: CompletedRestore) -> dict[str, Any]:
     """Describe a successful restore for the API, which shows its details as part of `why`."""
     omitted = ("details",) if restore.former else ("details", "former")
     return {
@@ -242,11 +242,11 @@ def _restore_json(record: Record, restore: Restored) -> dict[str, Any]:
         "taken_at": iso(restore.taken_at),
         "why": detailed_reason(restore),
         "past": list(restore.past),
-        "text": of_a_restore(restore) + repeat_note(record.restores, restore),
+        "text": describe_restore(restore) + repeat_note(record.restores, restore),
     }
 
 
-def detailed_reason(operation: Reseed | Restored) -> str:
+def detailed_reason(operation: Reseed | CompletedRestore) -> str:
     """Return the reason for `operation`, followed by the details of what it restores."""
     text = operation.why
     details = operation.details
@@ -326,10 +326,10 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
     }
 
 
-def restore_result(restored: Restored) -> HistoryEntry:
+def restore_result(restored: CompletedRestore) -> HistoryEntry:
     """Return the history entry for a successful restore."""
     about = {"repair": _describe_restore_action(restored), "data": _describe_restore_data(restored)}
-    text = of_a_restore(restored)
+    text = describe_restore(restored)
     warning = restored.former != CLOSED
     return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
 

@@ -41,13 +41,13 @@ def _setting_differences(scheduler: Contender, active: Contender) -> Iterator[di
         yield {"setting": name, "value": value, "active_value": expected, "text": text}
 
 
-def scheduler_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
+def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield the events for weakened protections, and for standbys that have stopped."""
-    if not after.in_charge:
+    if not after.may_change_record:
         return
-    if after.record.protections is not before.record.protections or not before.in_charge:
+    if after.record.protections is not before.record.protections or not before.may_change_record:
         reason = weakened(after)
-        if reason is not None and not (before.in_charge and reason == weakened(before)):
+        if reason is not None and not (before.may_change_record and reason == weakened(before)):
             text = str(reason)
             code = str(reason.code)
             yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from etcdmesos.cluster.health.space import disk_of, spaces
+from etcdmesos.cluster.health.space import database_usages, disk_budget_of
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
@@ -21,7 +21,7 @@ def quota_warnings(model: Model, health: Assessment, now: float) -> Iterator[tup
     """
     if any(alarm.kind == NOSPACE for alarm in health.alarms):
         return
-    for space in spaces(model, now):
+    for space in database_usages(model, now):
         if space.nearly_full:
             warning = Reason(
                 Code.QUOTA_NEARLY_REACHED,
@@ -38,15 +38,15 @@ def quota_warnings(model: Model, health: Assessment, now: float) -> Iterator[tup
 def reseed_space_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
     """Yield the name and a warning for the first member whose disk is too small for a reseed."""
     members = {member.name: member for member in model.record.members}
-    for space in spaces(model, now):
-        disk = disk_of(model, members[space.member])
+    for space in database_usages(model, now):
+        disk = disk_budget_of(model, members[space.member])
         if space.size > disk.largest_database:
             warning = Reason(
                 Code.NO_ROOM_TO_RESEED,
                 member=space.member,
                 size=mebibytes(space.size),
                 most=mebibytes(max(0, disk.largest_database)),
-                limit=disk.enlarged_for(max(space.size, space.quota)),
+                limit=disk.flag_to_fit(max(space.size, space.quota)),
             )
             yield space.member, warning
             return

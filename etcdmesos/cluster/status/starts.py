@@ -23,7 +23,7 @@ def not_started_reason(
     `status` belongs to the member's task, which is staging or starting.  It is None if Mesos has
     not reported on the task.
     """
-    complaint = status.complaint if status is not None else ""
+    complaint = status.health_problem if status is not None else ""
     causes = () if complaint else tuple(_delay_causes(model, member, status, now))[:1]
     details = {"because": causes} if causes else {}
     if status is None:
@@ -42,15 +42,19 @@ def _delay_causes(
     model: Model, member: Member, status: TaskStatus | None, now: float
 ) -> Iterator[Reason]:
     """Yield the possible causes of a member's slow start, the most specific first."""
-    if not member.tasks or member.tasks[-1].id in model.mesos.unaccounted:
+    if not member.tasks or member.tasks[-1].id in model.mesos.unreconciled_tasks:
         return  # launched by an earlier scheduler, so it may be running
     for earlier in reversed(list(model.tasks.values())):
         if member_name(earlier.task_id) == member.name and earlier.dead:
             if earlier.state is TaskState.FAILED and earlier.uuid and earlier.cause:
                 yield Reason(Code.PREVIOUS_TASK_FAILED, said=earlier.cause)
             break
-    if model.attempts.last_failure and model.attempts.failures and member.role is Role.LEARNER:
-        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.attempts.last_failure)
+    if (
+        model.add_attempts.last_failure
+        and model.add_attempts.failures
+        and member.role is Role.LEARNER
+    ):
+        yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.add_attempts.last_failure)
     launched_at = member.tasks[-1].launched_at
     if launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS:
         registered = status is not None and status.state is TaskState.STARTING
@@ -60,7 +64,7 @@ def _delay_causes(
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
     """Yield the name and a warning for each member whose memory was raised after an OOM kill."""
     for member in model.record.members:
-        raised = float(member.given.get(RAISED_MEMORY, 0))
+        raised = float(member.launch_config.get(RAISED_MEMORY, 0))
         if raised > model.settings.memory:
             amounts = {"raised": f"{raised:g}", "limit": f"{model.settings.memory:g}"}
             yield member.name, Reason(Code.MEMORY_RAISED, member=member.name, **amounts)

@@ -26,7 +26,7 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         yield from filter(None, [blocking_timelines(model)])
         return
     own_origin = origin_of(record.framework_id)
-    bootstrapped = model.endings.looking_since is not None and not model.settings.origin_flag
+    bootstrapped = model.endings.reading_since is not None and not model.settings.origin_flag
     for backup in model.endings.unended:
         # An origin identifies a framework.  A backup is related if it is this cluster's own, or if
         # one of the two clusters was restored from the other.
@@ -45,7 +45,7 @@ def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=str(reason), warning=True, reason=code)
     for backup in after.endings.unended:
-        if origin_in(backup.name) in after.endings.marked - before.endings.marked:
+        if origin_in(backup.name) in after.endings.marked_origins - before.endings.marked_origins:
             text = f"marked the cluster of {backup.name} as uninstalled; its backups are kept"
             yield HistoryEntry(kind=HistoryKind.BACKUP, text=text)
 
@@ -63,7 +63,7 @@ def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
     bootstrap_began = launched or (awaits_flag(before) and not awaits_flag(after))
     if (
         bootstrap_began
-        and after.endings.looking_since is not None
+        and after.endings.reading_since is not None
         and after.backups.catalogue is None
     ):
         yield Reason(Code.TARGET_NOT_CHECKED, said=after.backups.failure)

@@ -11,14 +11,14 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from etcdmesos.cluster.data_loss import unacknowledged
+from etcdmesos.cluster.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
-from etcdmesos.cluster.reason import sentence
+from etcdmesos.cluster.reason import join_reasons
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
-from etcdmesos.cluster.status.backups import listed, s3_settings
+from etcdmesos.cluster.status.backups import backup_list, s3_settings
 from etcdmesos.cluster.status.forecast import forecast_stats
 from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
@@ -66,8 +66,8 @@ def status(model: Model, now: float) -> dict[str, Any]:
 
 def _data_loss_json(model: Model) -> dict[str, str] | None:
     """Describe the data losses that the operator has not acknowledged, or return None."""
-    losses = unacknowledged(model.record)
-    return {"at": losses[-1].about["at"], "text": sentence(losses)} if losses else None
+    losses = unacknowledged_losses(model.record)
+    return {"at": losses[-1].about["at"], "text": join_reasons(losses)} if losses else None
 
 
 def _security_json(model: Model) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def _security_json(model: Model) -> dict[str, Any]:
     members = model.record.members
     requires_tls = [m.scheme == "https" for m in members] or [model.settings.tls is not None]
     offers_tls = any(requires_tls) or any(member.certified for member in members)
-    probed = model.progress.made_at is not None and model.membership.listing is not None
+    probed = model.write_probe.committed_at is not None and model.membership.member_list is not None
     return {
         "tls": "on" if all(requires_tls) else "partial" if offers_tls else "off",
         "authentication": auth_enabled(model) or (False if probed else None),
@@ -88,7 +88,7 @@ def _security_json(model: Model) -> dict[str, Any]:
 
 def _pause_json(model: Model, now: float) -> dict[str, Any] | None:
     """Describe the requested pause, even if it still waits for an operation to finish."""
-    if (pause := model.pause(now)) is None:
+    if (pause := model.active_pause(now)) is None:
         return None
     until = iso(pause.until) if pause.until else ""
     return {"since": iso(pause.since), "until": until, "reason": pause.reason}
@@ -106,7 +106,7 @@ def findings(model: Model, now: float) -> dict[str, Any]:
 
 def backups(model: Model, _now: float) -> dict[str, Any]:
     """Return the body of GET /v1/backups."""
-    body = listed(model)
+    body = backup_list(model)
     return {**body, "backups": [_convert_backup(backup) for backup in body["backups"]]}
 
 

@@ -5,8 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.availability import availability, is_up, seed_serves, unseen
+from etcdmesos.cluster.corruption.comparing import members_disagree
+from etcdmesos.cluster.health.availability import (
+    availability,
+    is_up,
+    seed_serves,
+    voters_hidden_from_scheduler,
+)
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, silent_for
@@ -15,7 +20,7 @@ from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.cause import cause
-from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, label_of
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
 from etcdmesos.units import iso, iso_ms
 
 
@@ -25,7 +30,7 @@ def verdict(model: Model, now: float) -> dict[str, Any]:
     known = current.state is not State.UNKNOWN
     return {
         "state": current.state.value,
-        "label": label_of(current.state.value),
+        "label": verdict_label(current.state.value),
         "writable": current.writable,
         "since": iso(model.settings.wall_clock + current.since) if known else "",
         "text": _verdict_text(model, now),
@@ -57,7 +62,7 @@ def _verdict_explanation(model: Model, now: float) -> str:
         return _why_unknown(model, now)
     if seed_serves(model, now):
         return "only the seed member is up"
-    if disagree(model):
+    if members_disagree(model):
         return "the members' data differs"
     all_voters = voters(model.record)
     up_count = sum(is_up(model, member, now) for member in all_voters)
@@ -74,7 +79,7 @@ def _why_down(model: Model, now: float) -> str:
         return "a restore is in progress"
     if locked_out(model, now):
         return "the members' certificates have expired"
-    if all(model.ended(member) for member in all_voters):
+    if all(model.has_exited(member) for member in all_voters):
         return "all members are dead"
     if in_progress(model, Operation.RESEED, now):
         return "a reseed is in progress"
@@ -91,12 +96,12 @@ def _why_unknown(model: Model, now: float) -> str:
         return "the scheduler has not found the cluster yet"
     if any(refuses_status(model, member) for member in voters(model.record)):
         return "etcd rejects this scheduler"
-    if unseen(model, now):
+    if voters_hidden_from_scheduler(model, now):
         return "the scheduler cannot connect to the members"
     return "the scheduler is still checking the members"
 
 
-def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
+def verdict_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
     """Yield an entry if the verdict has changed.  Incidents and the timeline use these."""
     current = after.availability
     if current.state is before.availability.state:
@@ -110,5 +115,5 @@ def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
     warning = current.state in (State.AT_RISK, State.DOWN)
     if warning:
         about["cause"] = cause(after, now) or _verdict_explanation(after, now)
-    text = f"{label_of(current.state.value)}.  {_verdict_text(after, now)}"
+    text = f"{verdict_label(current.state.value)}.  {_verdict_text(after, now)}"
     yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)

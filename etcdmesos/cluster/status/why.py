@@ -8,14 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from etcdmesos.cluster.defrag.running import doing
-from etcdmesos.cluster.health.availability import unseen
+from etcdmesos.cluster.defrag.running import current_defrag_step
+from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
 from etcdmesos.cluster.lost_record.plan import rebuild_blocker
-from etcdmesos.cluster.membership.bootstrap import hopeless
-from etcdmesos.cluster.membership.departure import WHY, leaving
-from etcdmesos.cluster.membership.departure import why as why_it_leaves
-from etcdmesos.cluster.membership.next_change import blocked
-from etcdmesos.cluster.migration.adoption import adopts
+from etcdmesos.cluster.membership.bootstrap import reason_to_abandon_bootstrap
+from etcdmesos.cluster.membership.departure import (
+    LEAVING_EXPLANATIONS,
+    departure_reason,
+    leaving_voters,
+)
+from etcdmesos.cluster.membership.next_change import membership_change_blocker
+from etcdmesos.cluster.migration.adoption import wants_to_adopt
 from etcdmesos.cluster.placement import offered
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
@@ -23,11 +26,11 @@ from etcdmesos.cluster.queries.members import external_members, refuses_status, 
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
-from etcdmesos.cluster.reason import Code, Reason, sentence
+from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost, UseOriginFlag
 from etcdmesos.cluster.safety.origin import awaits_flag
-from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
@@ -44,22 +47,22 @@ from etcdmesos.cluster.status.reseed import (
     unreported_loss_reasons,
 )
 from etcdmesos.cluster.status.restore import (
-    of_the_failure,
+    abandoned_restore_reason,
+    data_left_behind_reasons,
     pending_rollback_reasons,
     restore_reasons,
-    to_copy,
 )
-from etcdmesos.cluster.status.rollout import of_the_rollout
-from etcdmesos.cluster.tasks.stopping import strays_kept
-from etcdmesos.cluster.uninstall import tasks_left
-from etcdmesos.cluster.volumes import abandoned
+from etcdmesos.cluster.status.rollout import rollout_reasons
+from etcdmesos.cluster.tasks.stopping import stray_kill_blockers
+from etcdmesos.cluster.uninstall import tasks_to_stop
+from etcdmesos.cluster.volumes import abandoned_volume_warnings
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
 
 def why(model: Model, now: float) -> str:
     """Return what the scheduler is waiting for, as one sentence."""
-    return sentence(reasons(model, now))
+    return join_reasons(reasons(model, now))
 
 
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
@@ -72,9 +75,9 @@ def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     return (*phase_reasons, *kept_data_reasons(model, now))
 
 
-def standing_by(model: Model) -> str:
+def describe_standby(model: Model) -> str:
     """Return why this scheduler does not act.  The cluster itself may be healthy."""
-    return sentence(_recovering_reasons(model, 0.0))
+    return join_reasons(_recovering_reasons(model, 0.0))
 
 
 def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
@@ -92,25 +95,25 @@ def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
     if not (leadership.held or leadership.epoch) and store.reason:
         yield Reason(Code.RECORD_UNAVAILABLE, said=store.reason)
     if blocker is not None and blocker.code is Code.FRAMEWORK_REMOVED:
-        yield from to_copy(model.record.members)
+        yield from data_left_behind_reasons(model.record.members)
 
 
 def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the start of a new cluster is waiting for, or why its attempt is abandoned."""
     members = model.record.members
     if awaits_flag(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
-        yield from filter(None, (of_the_failure(model), blocker))
-    elif adopts(model):
+        yield from filter(None, (abandoned_restore_reason(model), blocker))
+    elif wants_to_adopt(model):
         yield from adoption_reasons(model)
-    elif (restore_failure := of_the_failure(model)) is not None:
+    elif (restore_failure := abandoned_restore_reason(model)) is not None:
         yield restore_failure
     elif not members:
         yield from _bootstrap_wait_reasons(model, now)
     elif any(m.step is Step.REMOVING for m in members):
         yield Reason(Code.ATTEMPT_GIVEN_UP)
-        still_running = tuple(m.name for m in members if not model.ended(m))
+        still_running = tuple(m.name for m in members if not model.has_exited(m))
         yield Reason(Code.WAITING_FOR_END, members=still_running)
-    elif (reason := hopeless(model, now)) is not None:
+    elif (reason := reason_to_abandon_bootstrap(model, now)) is not None:
         yield Reason(Code.ATTEMPT_GIVEN_UP)
         yield reason
     else:
@@ -140,7 +143,7 @@ def _unconnected_member_reasons(model: Model, now: float) -> Iterator[Reason]:
             for status in statuses(model, member)
         )
     )
-    late = now > model.attempt_since + FIRST_ELECTION_TIMEOUT
+    late = now > model.start_attempt_since + FIRST_ELECTION_TIMEOUT
     if late and len(starting) > 1 and has_quorum(len(starting), len(model.record.members)):
         yield Reason(Code.MEMBERS_APART, members=starting)
 
@@ -157,8 +160,8 @@ def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.BOOTSTRAP_BACKOFF, attempt=model.record.failed_attempts + 1)
     else:
         size = model.record.target_size
-        placed = offered.room(model, size, now)
-        excluded_agents = tally(offered.excluded(model, size, now))
+        placed = offered.count_placeable_members(model, size, now)
+        excluded_agents = describe_exclusions(offered.excluded_agent_reasons(model, size, now))
         yield Reason(Code.WAITING_FOR_OFFERS, placed=placed, size=size, excluded=excluded_agents)
     yield from _previous_failure_reasons(model.bootstrap.last_failure)
 
@@ -173,7 +176,7 @@ def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield that all members are healthy, followed by any findings and pending changes."""
     yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
     problems = tuple(_finding_reasons(model, assess(model, now), now))
-    defrag_step = doing(model)
+    defrag_step = current_defrag_step(model)
     if defrag_step is not None and all(
         reason.code is not Code.ALARM_NOSPACE for reason in problems
     ):
@@ -200,7 +203,7 @@ def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
     waits = [
         *loss[1:],
         *_resource_shortage_reasons(model),
-        *strays_kept(model, now),
+        *stray_kill_blockers(model, now),
         *unreported_loss,
         *problems,
         *pending_changes,
@@ -211,7 +214,7 @@ def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
 def _resource_shortage_reasons(model: Model) -> Iterator[Reason]:
     """Yield a reason for each dead member whose agent offers too little to restart it."""
     for member in model.record.members:
-        if shortage := model.short_of.get(member.name):
+        if shortage := model.restart_shortages.get(member.name):
             details = {"member": member.name, "hostname": member.hostname, "lacking": shortage.text}
             yield Reason(Code.TOO_LITTLE_OFFERED, **details)
 
@@ -240,18 +243,18 @@ def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
     all_voters = voters(model.record)
     target_size = model.record.target_size
     yield from (
-        why_it_leaves(model, member)
-        for member in leaving(model.record)
+        departure_reason(model, member)
+        for member in leaving_voters(model.record)
         if member.leaving != BY_MOVE  # `move_reasons` reports those
     )
     for member in all_voters:
         if member.renewal:
-            cause = WHY.get(member.renewal, member.renewal)
+            cause = LEAVING_EXPLANATIONS.get(member.renewal, member.renewal)
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=cause)
-    yield from of_the_rollout(model, now)
+    yield from rollout_reasons(model, now)
     yield from pending_rollback_reasons(model, now)
     # A planned replacement needs one extra voter for a while.
-    if len(all_voters) > target_size + bool(leaving(model.record)):
+    if len(all_voters) > target_size + bool(leaving_voters(model.record)):
         yield Reason(Code.MEMBERS_TOO_MANY, size=target_size)
 
 
@@ -271,7 +274,7 @@ def _serving_count_reason(model: Model, health: Assessment, now: float) -> Reaso
         refusing = sum(refuses_status(model, member) for member in voters(model.record))
         if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
             return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
-        hidden = unseen(model, now)
+        hidden = voters_hidden_from_scheduler(model, now)
         if hidden and has_quorum(len(health.agreeing) + len(hidden), health.voters):
             return Reason(Code.MEMBERS_UNSEEN, members=hidden)
         return Reason(Code.NOT_SERVING, **counts)
@@ -292,10 +295,10 @@ def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[R
 
 def _membership_blockers(model: Model, now: float) -> Iterator[Reason]:
     """Yield why a necessary membership change does not start, and etcd's last refusal."""
-    if (blocker := blocked(model, now)) is not None:
+    if (blocker := membership_change_blocker(model, now)) is not None:
         yield blocker
         if len(model.record.members) < model.record.target_size:
-            yield from _previous_failure_reasons(model.attempts.last_failure)
+            yield from _previous_failure_reasons(model.add_attempts.last_failure)
     if model.membership.failure:
         yield Reason(Code.ETCD_REFUSED, said=model.membership.failure)
 
@@ -309,15 +312,15 @@ _CHANGE_CODES = {
 
 def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
     """Yield the current step of the uninstall, or its result, and the last failure."""
-    remaining_tasks = tuple(sorted(tasks_left(model)))
-    if model.framework_is_over and model.settings.run_mode is RunMode.UNINSTALL:
+    remaining_tasks = tuple(sorted(tasks_to_stop(model)))
+    if model.framework_uninstalled and model.settings.run_mode is RunMode.UNINSTALL:
         yield Reason(Code.DELETING_RECORD)
-    elif model.framework_is_over:
+    elif model.framework_uninstalled:
         record = model.record
-        moved = record.moves_out and external_members(record) == record.members
+        moved = record.is_moving_out and external_members(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
-        yield from abandoned(record)
+        yield from abandoned_volume_warnings(record)
         yield from ignored_origin_flags(model)
     elif remaining_tasks:
         yield Reason(Code.UNINSTALLING, tasks=remaining_tasks)
@@ -333,7 +336,7 @@ def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
 
 def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the details of the pause, followed by the cluster's health."""
-    if (pause := model.pause(now)) is not None:
+    if (pause := model.active_pause(now)) is not None:
         until = iso(pause.until) if pause.until else ""
         yield Reason(Code.PAUSED, since=iso(pause.since), until=until, said=pause.reason)
     health = assess(model, now)
@@ -365,13 +368,13 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
         if blocker != newest_backup_reason(model):
             yield blocker
         yield from _resource_shortage_reasons(model)
-    yield from strays_kept(model, now)
-    yield from to_copy(model.record.members)
+    yield from stray_kill_blockers(model, now)
+    yield from data_left_behind_reasons(model.record.members)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
     yield from (
         reason
-        for reason in (of_the_failure(model), newest_backup_reason(model))
+        for reason in (abandoned_restore_reason(model), newest_backup_reason(model))
         if reason is not None
     )
 

@@ -13,7 +13,7 @@ from typing import Self
 from attrs import frozen
 
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.mesos.json_text import legible
+from etcdmesos.mesos.json_text import replace_surrogates
 
 PREFIX = "etcd-mesos/"
 
@@ -49,7 +49,7 @@ def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
         "member": member.name,
         "generation": str(member.generation),
         "epoch": str(record.epoch),
-        "token": record.token_of(member.generation),
+        "token": record.cluster_token_for(member.generation),
         "initial-state": member.initial_state,
         "scheme": member.scheme,
         "host": member.host,
@@ -80,7 +80,7 @@ class Labels:
     """This maps each label's key, without `PREFIX`, to its value."""
 
     @classmethod
-    def of(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
+    def parse(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
         """Parse the labels of a member of this cluster and framework, or else return None."""
         texts = {k.removeprefix(PREFIX): v for k, v in labels.items() if k.startswith(PREFIX)}
         parsed = cls(texts=texts)
@@ -93,10 +93,12 @@ class Labels:
         return parsed if is_own_task else None
 
     @classmethod
-    def of_any(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
-        """Parse a task's labels like `of`, but also accept the task of a leftover."""
+    def parse_member_or_leftover(
+        cls, labels: Mapping[str, str], cluster_name: str, framework_id: str
+    ) -> Self | None:
+        """Parse a task's labels like `parse`, but also accept the task of a leftover."""
         as_member = {f"{PREFIX}member": labels.get(PREFIX + LEFTOVER, ""), **labels}
-        return cls.of(as_member, cluster_name, framework_id)
+        return cls.parse(as_member, cluster_name, framework_id)
 
     @property
     def reads_only(self) -> bool:
@@ -135,7 +137,7 @@ class Labels:
         texts = self.texts
         if self.number < 1 or self.epoch < 0:
             raise ValueError("invalid member number or epoch")
-        attributes = legible(json.loads(texts["attributes"]))
+        attributes = replace_surrogates(json.loads(texts["attributes"]))
         return Member(
             name=texts["member"],
             generation=self.generation,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve, frozen
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.member_steps import advance
+from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.launch_config import (
     MACHINE,
     ROLE,
@@ -15,7 +15,7 @@ from etcdmesos.cluster.queries.launch_config import (
     etcd_options,
 )
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import (
     Member,
     Purpose,
@@ -23,19 +23,19 @@ from etcdmesos.cluster.state.record import (
     RecordedTask,
     Role,
     Step,
-    number_of,
+    task_number,
 )
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.cluster.tasks.labels import LEFTOVER, PREFIX, labels_of
 from etcdmesos.etcd.members import MemberList
-from etcdmesos.mesos.containers import Container, mounts_to_reach
+from etcdmesos.mesos.containers import Container, mounts_for_old_sandbox
 from etcdmesos.mesos.resources import (
     CONTAINER_PATH,
     Resource,
+    as_reserved,
     as_volume,
-    mounted,
-    reserved,
     volume_id,
+    with_mount_point,
 )
 from etcdmesos.mesos.tasks import DiscoveryPort, Task, Uri
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, MemberSpec
@@ -53,7 +53,7 @@ permission, the executor explains that."""
 
 
 def new_member(
-    place: Place,
+    place: Placement,
     number: int,
     generation: int,
     settings: Settings,
@@ -64,12 +64,12 @@ def new_member(
 
     The number must never have been used.  `launched_at` is a Unix time.
     """
-    launched = advance(new_learner(place, number, generation, settings), "launched")
+    launched = advance_member(new_learner(place, number, generation, settings), "launched")
     voter = evolve(launched, role=Role.VOTER, initial_state="new")
     return with_task(voter, place, launched_at, launched_with)
 
 
-def new_learner(place: Place, number: int, generation: int, settings: Settings) -> Member:
+def new_learner(place: Placement, number: int, generation: int, settings: Settings) -> Member:
     """Return the learner `etcd-<number>` for an existing cluster.  It has no task yet."""
     return Member(
         name=f"etcd-{number}",
@@ -95,7 +95,7 @@ def new_learner(place: Place, number: int, generation: int, settings: Settings) 
 
 def with_task(
     member: Member,
-    place: Place,
+    place: Placement,
     launched_at: float = 0.0,
     launched_with: Mapping[str, str] | None = None,
 ) -> Member:
@@ -105,7 +105,7 @@ def with_task(
     its own executor, because an agent can only force a whole executor to exit, and that must stop
     no other member.
     """
-    number = number_of(member.tasks[-1].id) + 1 if member.tasks else 1
+    number = task_number(member.tasks[-1].id) + 1 if member.tasks else 1
     task_id = f"{member.name}-{number}"
     new_hostname = {MACHINE: place.hostname} if place.hostname != member.hostname else {}
     task = RecordedTask(
@@ -120,7 +120,7 @@ def with_task(
     return evolve(member, tasks=(*(old for old in member.tasks if not old.ended), task))
 
 
-def _volume_role_entry(place: Place) -> dict[str, str]:
+def _volume_role_entry(place: Placement) -> dict[str, str]:
     """Return the launch config entry with the role for which the volume is or will be reserved."""
     if place.volume is None:
         return {}
@@ -141,7 +141,7 @@ def initial_cluster(members: Iterable[Member], listing: MemberList | None = None
     """
     peers = []
     for member in members:
-        entry = listing.entry(member.id) if listing is not None and member.id else None
+        entry = listing.by_id(member.id) if listing is not None and member.id else None
         urls = entry.peer_urls if entry is not None else (member.peer_url,)
         peers += [f"{member.name}={url}" for url in urls]
     return ",".join(peers)
@@ -149,7 +149,7 @@ def initial_cluster(members: Iterable[Member], listing: MemberList | None = None
 
 def server_task(
     member: Member,
-    place: Place,
+    place: Placement,
     record: Record,
     settings: Settings,
     *,
@@ -171,7 +171,7 @@ def server_task(
         name=member.name,
         generation=member.generation,
         epoch=record.epoch,
-        token=record.token_of(member.generation),
+        token=record.cluster_token_for(member.generation),
         initial_cluster=initial_cluster(record.members, listing),
         initial_cluster_state=member.initial_state,
         scheme=member.scheme,
@@ -242,11 +242,11 @@ def _container(
     """
     if not settings.container_image:
         return None
-    mounts = mounts_to_reach(spec.data_from, member.tasks[-1].agent_id, record.framework_id)
+    mounts = mounts_for_old_sandbox(spec.data_from, member.tasks[-1].agent_id, record.framework_id)
     return Container(image=settings.container_image, mounts=() if member.volume else mounts)
 
 
-def leftover_task(member: Member, place: Place, record: Record, settings: Settings) -> Task:
+def leftover_task(member: Member, place: Placement, record: Record, settings: Settings) -> Task:
     """Build a task that takes over a former member's data, and never starts etcd on it.
 
     Neither its name nor its labels are those of a member, so clients ignore it.
@@ -282,7 +282,7 @@ class _TaskResources:
 
 
 def _task_resources(
-    member: Member, place: Place, record: Record, settings: Settings
+    member: Member, place: Placement, record: Record, settings: Settings
 ) -> _TaskResources:
     """Return the resources of the member's task, and what to reserve and create for a new volume.
 
@@ -294,13 +294,13 @@ def _task_resources(
     if volume is None:
         return _TaskResources(task=place.resources, executor=place.executor_resources)
     if volume_id(volume) or volume_settings is None:
-        volume = mounted(volume)
+        volume = with_mount_point(volume)
         return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
     claim = record.claim_of(member.name)
     reservation = (claim, volume_settings.role, volume_settings.principal)
-    task = reserved(place.resources, *reservation)
-    executor = reserved(place.executor_resources, *reservation)
-    (disk,) = reserved([volume], *reservation)
+    task = as_reserved(place.resources, *reservation)
+    executor = as_reserved(place.executor_resources, *reservation)
+    (disk,) = as_reserved([volume], *reservation)
     volume = as_volume(disk, claim, volume_settings.principal)
     return _TaskResources(
         task=(*task, volume),

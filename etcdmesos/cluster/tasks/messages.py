@@ -7,7 +7,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol import orders
 
 
-def message(member: Member, command: orders.Order) -> SendMessage:
+def executor_message(member: Member, command: orders.Order) -> SendMessage:
     """Return the message that sends `command` to the executor of the member's latest task."""
     task = member.tasks[-1]
     return SendMessage(

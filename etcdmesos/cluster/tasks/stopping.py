@@ -26,16 +26,16 @@ def plan_kills(context: Context) -> Context:
     if not model.mesos.subscribed:
         return context  # the framework was removed, and its tasks with it
     kills_in_progress = (
-        StopTask(i, kill.agent_id, kill.executor_id) for i, kill in model.kills.items()
+        StopTask(i, kill.agent_id, kill.executor_id) for i, kill in model.pending_kills.items()
     )
     members_to_stop = (
         m
         for m in model.record.members
-        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY in m.given
+        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY in m.launch_config
     )
     proposed = (
         *_stop_acts(model, members_to_stop),
-        *map(StopTask.of, model.strays().values()),
+        *map(StopTask.of, model.stray_tasks().values()),
         *kills_in_progress,
     )
     for _, act in sorted({act.task_id: act for act in proposed}.items()):
@@ -58,8 +58,8 @@ def _stop_acts(
     return (StopTask.of(task, force=force) for task in tasks if not model.known_dead(task.id))
 
 
-def strays_kept(model: Model, now: float) -> Iterator[Reason]:
+def stray_kill_blockers(model: Model, now: float) -> Iterator[Reason]:
     """Yield the gate's blocker for each stray task that may not be killed."""
-    for status in model.strays().values():
+    for status in model.stray_tasks().values():
         if (reason := gate.blocker(model, StopTask.of(status), now)) is not None:
             yield reason

@@ -44,7 +44,7 @@ def describe(config: ProxyConfig, etcd: Path | None) -> Front:
     """Return the front's settings for the controller.  Raises BadUsage and Unavailable."""
     listen = _address(config)
     if etcd is None:
-        return Front(kind=FrontKind.TCP, follows=False, listen=listen, advertise=listen)
+        return Front(kind=FrontKind.TCP, syncs_members=False, listen=listen, advertise=listen)
     kind, tls = config.front_kind or FrontKind.GRPC_PROXY, _tls_options(config)
     version = programs.etcd_version(etcd)
     if kind is FrontKind.V2_PROXY and version >= V2_PROXY_UNTIL:
@@ -52,11 +52,11 @@ def describe(config: ProxyConfig, etcd: Path | None) -> Front:
     usage = _grpc_proxy_usage(etcd) if kind is FrontKind.GRPC_PROXY else ""
     return Front(
         kind=kind,
-        follows=kind is FrontKind.V2_PROXY or AUTO_SYNC in usage,
+        syncs_members=kind is FrontKind.V2_PROXY or AUTO_SYNC in usage,
         listen=listen,
         advertise=_address(config, wildcard_as=socket.gethostname()),
         options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in usage)),
-        with_users=None if config.front or tls else FrontKind.GATEWAY,
+        kind_with_auth=None if config.front or tls else FrontKind.GATEWAY,
     )
 
 

@@ -29,9 +29,9 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
     """Log what the proxy waits for, and what the front does."""
     model = step.model
     # A rejected certificate causes alternating errors twice a second, so log each only once.
-    if model.why not in ("", before.why, *model.before):
-        log.info("waits", extra={"why": model.why})
-    if before.why and not model.why and model.cluster is not None:
+    if model.lookup_failure not in ("", before.lookup_failure, *model.earlier_lookup_failures):
+        log.info("waits", extra={"why": model.lookup_failure})
+    if before.lookup_failure and not model.lookup_failure and model.cluster is not None:
         endpoints = ",".join(model.cluster.endpoints)
         log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
     elif model.cluster is not None and _destination(model) != _destination(before):
@@ -46,8 +46,8 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
                 "remedy": "use -front=tcp",
             },
         )
-    if model.remark:
-        log.info("note", extra={"what": model.remark})
+    if model.log_message:
+        log.info("note", extra={"what": model.log_message})
     if isinstance(event, FrontStarted):
         log.info("front started", extra={"run": event.run, "pid": event.pid})
     if isinstance(event, MemberChecked):

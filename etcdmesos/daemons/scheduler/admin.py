@@ -45,7 +45,7 @@ class AdminInterface:
     def on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
         """Log a step.  Only the active scheduler measures, and writes the history."""
         self._log_step(event, before, step)
-        if step.model.in_charge:
+        if step.model.may_change_record:
             self._measuring.begin()
             if self._keeper is not None:
                 self._keeper.begin()

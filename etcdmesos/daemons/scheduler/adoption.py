@@ -8,14 +8,14 @@ from typing import NamedTuple
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.migration.adoption import objections, remarks, steps
+from etcdmesos.cluster.migration.adoption import adoption_blockers, adoption_notes, adoption_steps
 from etcdmesos.cluster.state.settings import Artifacts, Settings
-from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
+from etcdmesos.cluster.status.ignored_flags import tls_warnings_after_adoption
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.daemons.scheduler.scheduler import log_warnings
-from etcdmesos.etcd.versions import dotted
+from etcdmesos.etcd.versions import format_version
 
 
 class AdoptionPlan(NamedTuple):
@@ -33,7 +33,7 @@ def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
         closing(setup.master.detector(sessions)) as detector,
     ):
         addresses = choose_addresses(setup.config, detector)
-    version = dotted(find_programs(setup.config, setup.certificates).etcd_version)
+    version = format_version(find_programs(setup.config, setup.certificates).etcd_version)
     # The checks infer the agents' network from this URL.
     url = f"http://{addresses.advertised}:{setup.config.artifact_port}/"
     artifacts = Artifacts(executor_uri=url, etcd_uri=url, etcd_sha256="", etcd_version=version)
@@ -51,9 +51,9 @@ def inspect_cluster(settings: Settings, finder: Finder) -> AdoptionPlan:
         cluster = finder.find(settings.adopt)
     except GatewayError as error:
         return AdoptionPlan(False, [f"nothing would be done: the cluster does not answer: {error}"])
-    notes = [f"note: {line}" for line in remarks(cluster, settings)]
+    notes = [f"note: {line}" for line in adoption_notes(cluster, settings)]
     model = Controller().start(settings)
-    if blockers := [f"blocker: {reason}" for reason in objections(model, cluster, 0.0)]:
+    if blockers := [f"blocker: {reason}" for reason in adoption_blockers(model, cluster, 0.0)]:
         return AdoptionPlan(False, [*notes, *blockers])
-    notes += [f"note: {reason}" for reason in deferred_by_adoption(model, cluster)]
-    return AdoptionPlan(True, [*notes, *steps(cluster)])
+    notes += [f"note: {reason}" for reason in tls_warnings_after_adoption(model, cluster)]
+    return AdoptionPlan(True, [*notes, *adoption_steps(cluster)])

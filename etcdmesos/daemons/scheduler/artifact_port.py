@@ -18,7 +18,7 @@ from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.programs import EXECUTOR, ProgramSet
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.versions import dotted
+from etcdmesos.etcd.versions import format_version
 
 log = logging.getLogger("etcdmesos.scheduler")
 
@@ -88,7 +88,7 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
         executor_uri=server.uri(EXECUTOR + suffix, host),
         etcd_uri=server.uri("etcd" + suffix, host),
         etcd_sha256=server.sha256("etcd" + suffix),
-        etcd_version=dotted(programs.etcd_version),
+        etcd_version=format_version(programs.etcd_version),
         restorer=restorer,
     )
 

@@ -157,7 +157,7 @@ class Scheduler(Daemon):
         assert self._runtime is not None
         model: Model = self._runtime.model
         if isinstance(self._storage.store, StoreWithEndings):
-            self._storage.store.drop_notes(model.endings.marked)
+            self._storage.store.drop_notes(model.endings.marked_origins)
         if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
             self._admin.delete_history()
             if isinstance(self._storage.election, ZooKeeperElection):

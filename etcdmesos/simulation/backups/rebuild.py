@@ -9,9 +9,9 @@ from attrs import evolve
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.backups.changes import Segment
-from etcdmesos.backups.manifest import SNAPSHOT
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX
 from etcdmesos.backups.moment import Moment
-from etcdmesos.backups.plan import Plan, not_covered
+from etcdmesos.backups.plan import Plan, not_covered_error
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation.backups.segments import keys_in
@@ -48,12 +48,12 @@ class _Builder:
         """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
         base, storage = plan.base, self._storage
         self._repository.check(base, seconds=seconds)
-        self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT))
+        self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
         revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
         if revision == snapshot.revision:
             return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)
         if revision < snapshot.state.compacted:
-            raise not_covered(Moment(revision=plan.revision), [plan.log])
+            raise not_covered_error(Moment(revision=plan.revision), [plan.log])
         written = keys_in(plan.log.revisions(snapshot.revision, revision))
         self.made = made = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
         storage.built.add(made.sha256)

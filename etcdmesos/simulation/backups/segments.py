@@ -81,7 +81,7 @@ class Segments:
 
 
 def _decoded(file: str, content: bytes) -> Segment | None:
-    extent = Extent.of_file(file)
+    extent = Extent.from_file_name(file)
     try:
         cluster_id = json.loads(content.partition(b"\n")[0])["cluster_id"]
         return decode(content, cluster_id, extent) if extent is not None else None

@@ -20,14 +20,14 @@ from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.manifest import (
-    MANIFEST,
-    SNAPSHOT,
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
     Manifest,
+    backup_name_of_file,
     decode,
     encode,
-    name_of,
+    make_backup_name,
     origin_in,
-    stem,
 )
 from etcdmesos.protocol.orders import Means, UploadTarget
 from etcdmesos.simulation.backups.segments import Filed, Segments
@@ -167,11 +167,11 @@ class Storage:
         for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
             self._put_old(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
-            self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT}"] = b"half"
+            self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT_SUFFIX}"] = b"half"
 
     def _old_name(self, origin: str, age: float) -> str:
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self.unix_time - age))
-        return name_of(stamp, origin, 0, 1)
+        return make_backup_name(stamp, origin, 0, 1)
 
     def _put_old(self, origin: str, age: float) -> None:
         name, state = self._old_name(origin, age), State()
@@ -193,7 +193,10 @@ class Storage:
             tool="before",
         )
         self.note(Taken(snapshot=snapshot, learner=False))
-        self._files |= {name + SNAPSHOT: snapshot.content, name + MANIFEST: encode(manifest)}
+        self._files |= {
+            name + SNAPSHOT_SUFFIX: snapshot.content,
+            name + MANIFEST_SUFFIX: encode(manifest),
+        }
         self.watcher.backup_found(manifest)
 
     # What people and rot do to it
@@ -219,16 +222,18 @@ class Storage:
 
     def manifests(self) -> list[Manifest]:
         """Of all backups that count, oldest first."""
-        names = sorted(name for file in self._files if (name := stem(file, MANIFEST)))
-        return [_decoded(self._files[name + MANIFEST], name) for name in names]
+        names = sorted(
+            name for file in self._files if (name := backup_name_of_file(file, MANIFEST_SUFFIX))
+        )
+        return [_decoded(self._files[name + MANIFEST_SUFFIX], name) for name in names]
 
     def spoil(self, name: str, *, gone: bool) -> None:
         """A snapshot that counts is gone, or is not any more what was put there."""
         self._spoiled.add(name)
         if gone:
-            del self._files[name + SNAPSHOT]
+            del self._files[name + SNAPSHOT_SUFFIX]
         else:
-            self._files[name + SNAPSHOT] = b"rubbish" + self._files[name + SNAPSHOT]
+            self._files[name + SNAPSHOT_SUFFIX] = b"rubbish" + self._files[name + SNAPSHOT_SUFFIX]
 
     def snapshot(self, content: bytes) -> Snapshot:
         """The one that this is the content of."""
@@ -281,15 +286,17 @@ class Storage:
         if self.full:
             raise TargetFailed("refused with 507")
         self._files[file] = content
-        if name := stem(file, MANIFEST):
+        if name := backup_name_of_file(file, MANIFEST_SUFFIX):
             manifest = decode(content, CLUSTER, name)
             self.watcher.backup_counts(manifest, self._sound(manifest))
         self.answer()
 
     def remove(self, file: str, *, abandoned: bool = False) -> None:
         """Take a file away, if it is there."""
-        name = stem(file, MANIFEST) or stem(file, SNAPSHOT)
-        counted = name + MANIFEST in self._files
+        name = backup_name_of_file(file, MANIFEST_SUFFIX) or backup_name_of_file(
+            file, SNAPSHOT_SUFFIX
+        )
+        counted = name + MANIFEST_SUFFIX in self._files
         there = self._files.pop(file, None) is not None
         # A snapshot whose manifest went before it is part of what was told then.
         if there and name and name not in self._removed:
@@ -310,7 +317,7 @@ class Storage:
         self.answer()
 
     def _sound(self, manifest: Manifest) -> Taken | None:
-        content = self._files.get(manifest.name + SNAPSHOT, b"")
+        content = self._files.get(manifest.name + SNAPSHOT_SUFFIX, b"")
         sha256 = hashlib.sha256(content).hexdigest()
         if (len(content), sha256) != (manifest.size, manifest.sha256):
             return None

@@ -14,7 +14,7 @@ from attrs import define, evolve
 
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.backups.manifest import SNAPSHOT
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.commands import FetchSnapshot, SendBackup, StopBackup
@@ -294,7 +294,7 @@ def _flows(storage: Storage, loan: Loan, party: str) -> bool:
 
 def _whole(command: FetchSnapshot, storage: Storage, loan: Loan) -> Snapshot:
     try:
-        content = loan.made.content if loan.made else storage.content(loan.name + SNAPSHOT)
+        content = loan.made.content if loan.made else storage.content(loan.name + SNAPSHOT_SUFFIX)
     except TargetFailed as error:
         raise OfflineFailure(f"the scheduler answered 502: {error}") from error
     if len(content) != command.size:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from etcdmesos.backups.changes import Missed, Revision, Users
+from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.backups.segments import revision_of
@@ -125,7 +125,9 @@ class Watch:
             return
         state = process.raft.state
         if self._sent < state.compacted:
-            self._end(Missed(f"the member has compacted its history to {state.compacted}"))
+            self._end(
+                RevisionCompacted(f"the member has compacted its history to {state.compacted}")
+            )
             return
         written = state.written_after(self._sent)
         self._sent = max(self._sent, state.revision)

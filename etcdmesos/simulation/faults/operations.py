@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.state.settings import LARGEST
+from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.masters import ask_to_leave, schedule, unschedule
 
@@ -89,7 +89,7 @@ class ClusterResized(Fault):
 
     def inject(self, world: World) -> None:
         size = world.options.cluster_size
-        world.operator.resize(1 + (size + self.pick % LARGEST) % LARGEST)
+        world.operator.resize(1 + (size + self.pick % MAX_CLUSTER_SIZE) % MAX_CLUSTER_SIZE)
         world.undo_after(SLOWLY * self.seconds, lambda: world.operator.resize(size))
 
 

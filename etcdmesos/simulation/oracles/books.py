@@ -15,7 +15,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ReadCatalogue
 from etcdmesos.cluster.state.record import Record, Role
-from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
@@ -58,7 +58,7 @@ class Flip:
     """The new one's."""
     seed: Reseed
     """The attempt, as it was recorded last."""
-    told: Reseeded
+    told: CompletedReseed
     """What people are told of it."""
 
 
@@ -269,7 +269,7 @@ def _stored(books: Books, fact: f.Stored) -> None:
     for member in fact.record.members:
         books.generation_of[member.name] = member.generation
     if fact.record.move is not None:
-        books.generation_of_token.setdefault(fact.record.token, fact.record.generation)
+        books.generation_of_token.setdefault(fact.record.cluster_token, fact.record.generation)
     books.damage.stored(fact.record)
     _note_reseed(books, before, fact.record)
     _note_restore(books, before, fact.record)

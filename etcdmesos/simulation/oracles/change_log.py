@@ -104,7 +104,7 @@ def the_log_has_no_silent_hole(books: Books, fact: LogAtRest) -> Iterator[str]:
 
 def unstored(books: Books, fact: LogAtRest) -> str:
     """What cannot be restored although it is old enough; "" if all can."""
-    due = max(fact.healed_at, fact.now - STORED_WITHIN * books.settings.change_log)
+    due = max(fact.healed_at, fact.now - STORED_WITHIN * books.settings.change_log_interval)
     owed = (one.key for one in books.acknowledged.values() if one.at < due)
     if lost := [key for key in owed if key in fact.served and key not in fact.restorable]:
         return f"the target cannot restore {named(lost)}"

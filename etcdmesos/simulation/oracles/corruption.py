@@ -79,7 +79,7 @@ def damaged_members_leave(_books: Books, fact: Settled) -> Iterator[str]:
 
 def unrepaired(fact: Settled, model: Model) -> str:
     """What is left of a corruption at the end of a run; "" when nothing is."""
-    moved_out = model.record.moves_out and model.record.uninstalling
+    moved_out = model.record.is_moving_out and model.record.uninstalling
     if moved_out and not any(member.corrupt for member in model.record.members):
         return ""  # the scheduler no longer manages the cluster
     if fact.damaged:

@@ -49,7 +49,7 @@ def launches_are_on_record(books: Books, fact: Released) -> Iterator[str]:
     for task in fact.command.tasks:
         if task.id in books.launched:
             yield f"{task.id} is launched a second time"
-        member = record.holder(task.id) if record is not None else None
+        member = record.member_or_leftover_of_task(task.id) if record is not None else None
         if record is None or member is None:
             yield f"{task.id} is launched, but is not in the saved record"
             return
@@ -132,9 +132,9 @@ def the_paused_change_nothing(_books: Books, fact: Stepped) -> Iterator[str]:
     if joining or record.change or record.reseed or record.restore or record.uninstalling:
         return
     for command in fact.step.commands:
-        if isinstance(command, Kill) and record.owner(command.task_id) is None:
+        if isinstance(command, Kill) and record.member_of_task(command.task_id) is None:
             continue  # a stray
-        if isinstance(command, Shutdown) and record.owner(command.executor_id) is None:
+        if isinstance(command, Shutdown) and record.member_of_task(command.executor_id) is None:
             continue
         if isinstance(command, CHANGES) and not isinstance(command, SendMessage):
             yield f"{type(command).__name__} is sent while the scheduler is paused"
@@ -267,7 +267,7 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
     if isinstance(command, Launch):
         for task in command.tasks:
             given_up = any(task.id in told.asked for told in books.told.values())
-            if record.holder(task.id) is None and not given_up:
+            if record.member_or_leftover_of_task(task.id) is None and not given_up:
                 yield f"{task.id} is launched, but is not in the saved record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
         named = command.task_id if isinstance(command, Kill) else command.executor_id
@@ -320,7 +320,9 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
     order = orders.decode(fact.command.data)
     if not isinstance(order, orders.ReseedOrder):
         return
-    if record.leftover_of(order.task_id) and isinstance(order, orders.Hold | orders.MeasureCopy):
+    if record.leftover_of_task(order.task_id) and isinstance(
+        order, orders.Hold | orders.MeasureCopy
+    ):
         return
     if record.restore is not None:
         yield from _order_to_restore(record, record.restore, order)
@@ -331,7 +333,7 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         return
     if reseed.stage not in ORDERED_IN[type(order)]:
         yield f"{named} is sent, but the saved stage is {reseed.stage.value}"
-    owner = record.owner(order.task_id)
+    owner = record.member_of_task(order.task_id)
     alone = isinstance(
         order, orders.Seed | orders.MeasureCopy | orders.FetchBackup | orders.ExtendSnapshot
     )
@@ -340,7 +342,7 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
             f"{named} is sent to {order.task_id}, "
             f"but the saved seed member is {reseed.seed or 'none'}"
         )
-    if isinstance(order, orders.Seed) and order.token != record.token_of(order.generation):
+    if isinstance(order, orders.Seed) and order.token != record.cluster_token_for(order.generation):
         yield f"{named} has the token {order.token}, which is wrong for its generation"
 
 
@@ -350,11 +352,11 @@ def _order_to_restore(record: Record, restore: Restore, order: orders.ReseedOrde
         yield f"{named} is not in the record"
     if RESTORED_IN.get(type(order)) is not restore.stage:
         yield f"{named} is sent, but the saved restore stage is {restore.stage.value}"
-    owner, point = record.owner(order.task_id), restore.point
+    owner, point = record.member_of_task(order.task_id), restore.point
     if owner is None or point is None:
         yield f"{named} is sent to {order.task_id}, which is not in the record"
     elif isinstance(order, orders.Seed):
-        if order.token != record.token_of(order.generation):
+        if order.token != record.cluster_token_for(order.generation):
             yield f"{named} has the token {order.token}, which is wrong for its generation"
         if order.snapshot_sha256 != point.sha256:
             yield f"{named} uses a snapshot other than {point.name}"

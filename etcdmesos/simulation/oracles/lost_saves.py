@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from etcdmesos.cluster.migration.members import OURS
-from etcdmesos.cluster.state.record import Member, Record, number_of
+from etcdmesos.cluster.migration.members import OWN_MEMBER_NAME
+from etcdmesos.cluster.state.record import Member, Record, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.simulation import facts as f
@@ -59,7 +59,7 @@ def _record_rebuilt(books: Books, record: Record) -> None:
     books.left -= books.last_members.pop(record.cluster_id, set())
     first = books.generation_of_cluster.get(record.cluster_id, record.generation)
     books.renumbered[record.generation] = first
-    books.generation_of_token.setdefault(record.token, record.generation)
+    books.generation_of_token.setdefault(record.cluster_token, record.generation)
     books.restores.in_force.add(first)
 
 
@@ -82,11 +82,11 @@ def _holders(record: Record) -> tuple[Member, ...]:
 
 def _names_after(books: Books, record: Record) -> Iterator[str]:
     """Yield the members and tasks whose numbers `record` has not reached."""
-    members = filter(OURS.fullmatch, books.generation_of)
-    yield from (name for name in members if number_of(name) >= record.next_member)
-    last = {m.name: number_of(m.tasks[-1].id) for m in _holders(record) if m.tasks}
+    members = filter(OWN_MEMBER_NAME.fullmatch, books.generation_of)
+    yield from (name for name in members if task_number(name) >= record.next_member)
+    last = {m.name: task_number(m.tasks[-1].id) for m in _holders(record) if m.tasks}
     for task_id in books.launched:
-        if number_of(task_id) > last.get(task_id.rpartition("-")[0], 0):
+        if task_number(task_id) > last.get(task_id.rpartition("-")[0], 0):
             yield task_id
 
 

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.commands import Launch, RemoveMember
 from etcdmesos.cluster.state.events import MemberProbed
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step, number_of
+from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status import report
@@ -50,7 +50,7 @@ def rebuilt_records_fit_what_runs(books: Books, fact: Stored) -> Iterator[str]:
     for executor, running in books.running.items():
         if executor in ended:
             yield f"the rebuilt record says that {executor} has exited, but its etcd runs"
-        if number_of(running.member) >= fact.record.next_member:
+        if task_number(running.member) >= fact.record.next_member:
             yield f"the rebuilt record would use the name of {running.member} again"
 
 
@@ -133,7 +133,7 @@ def members_leave_the_list_first(books: Books, fact: Stored) -> Iterator[str]:
             continue
         if told.listing is None or not told.listing_stands:
             yield f"{member.name} leaves the record before etcd's member list was read"
-        elif told.listing.at(member.peer_url) or told.listing.entry(member.id):
+        elif told.listing.by_peer_url(member.peer_url) or told.listing.by_id(member.id):
             yield f"{member.name} leaves the record while etcd lists it"
 
 
@@ -336,7 +336,7 @@ def only_the_hopeless_are_given_up(books: Books, fact: Stepped) -> Iterator[str]
     if old.restore is not None or leaving[0].name in {m.name for m in new.lost_members}:
         return  # those of a restore's attempt, or of the lost cluster, which are kept apart
     told = books.to(fact.process)
-    if old.served or old.token in told.serving:
+    if old.served or old.cluster_token in told.serving:
         yield f"{leaving[0].name} is abandoned, although the cluster has served"
     tasks = [{task.id for task in m.tasks} for m in old.members]
     if not all(ids <= told.dead for ids in tasks):

@@ -55,9 +55,9 @@ def changes_follow_a_reading(books: Books, fact: Released) -> Iterator[str]:
     if told.listing is None or not told.listing_stands:
         yield f"{_named(command)}, but the member list was not read since the last change"
     elif isinstance(command, AddLearner):
-        if told.listing.at(command.peer_url) is not None:
+        if told.listing.by_peer_url(command.peer_url) is not None:
             yield f"{_named(command)}, but {command.peer_url} is already listed"
-    elif told.listing.entry(command.id) is None:
+    elif told.listing.by_id(command.id) is None:
         yield f"{_named(command)}, but {command.id} is not in the member list"
 
 
@@ -74,7 +74,7 @@ def the_unstarted_come_first(books: Books, fact: Stored) -> Iterator[str]:
     if change.kind is ChangeKind.PROMOTE:
         unstarted = [e for e in unstarted if e.id != change.id]  # see `learners_have_caught_up`
     if change.kind is ChangeKind.REMOVE:
-        entry = told.listing.entry(change.id)
+        entry = told.listing.by_id(change.id)
         if entry is None or not entry.name or entry.learner:
             return
     if unstarted:
@@ -114,7 +114,7 @@ def the_dead_leave_first(books: Books, fact: Released) -> Iterator[str]:
     for member in record.members:
         ids = {task.id for task in member.tasks}
         if member.role is Role.VOTER and ids and ids <= told.proven:
-            entry = told.listing.at(member.peer_url)
+            entry = told.listing.by_peer_url(member.peer_url)
             if entry is not None and not entry.learner:
                 yield f"{_named(command)} while the dead member {member.name} is still a voter"
 
@@ -126,7 +126,7 @@ def removals_leave_a_quorum(books: Books, fact: Released) -> Iterator[str]:
     listing = told.listing
     if not isinstance(command, RemoveMember) or listing is None:
         return
-    entry = listing.entry(command.id)
+    entry = listing.by_id(command.id)
     if entry is None or entry.learner:
         return
     rest = [e.id for e in listing.members if not e.learner and e.id != command.id]
@@ -148,14 +148,14 @@ def learners_start_when_listed(books: Books, fact: Released) -> Iterator[str]:
     if not isinstance(command, Launch) or record is None:
         return
     for task in command.tasks:
-        member = record.owner(task.id)
+        member = record.member_of_task(task.id)
         if member is None or member.initial_state == "new":
             continue
         if MemberSpec.from_json(task.data).data_from:
             continue  # it joined long ago, and goes on from its data
         if told.listing is None or not told.listing_stands:
             yield f"{task.id} is launched before the member list was checked for {member.name}"
-        elif told.listing.at(member.peer_url) is None:
+        elif told.listing.by_peer_url(member.peer_url) is None:
             yield f"{task.id} is launched, but {member.name} is not listed"
 
 
@@ -199,7 +199,7 @@ def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
     record = books.record_of(fact.process)
     if not isinstance(command, RemoveMember) or told.listing is None:
         return
-    entry = told.listing.entry(command.id)
+    entry = told.listing.by_id(command.id)
     if entry is None or entry.learner or not entry.name:
         return
     member = record.member(command.member) if record is not None else None
@@ -283,13 +283,17 @@ def drains_are_heard(_books: Books, fact: Stepped) -> Iterator[str]:
     """A member whose executor reports a drain is marked to leave, unless its task is already
     stopping."""
     event, model = fact.event, fact.step.model
-    if not isinstance(event, TaskUpdated) or event.status.over:
+    if not isinstance(event, TaskUpdated) or event.status.terminal:
         return
     task_id = event.status.task_id
-    member = model.record.owner(task_id)
+    member = model.record.member_of_task(task_id)
     if member is None or DRAINING not in json.loads(b64decode(event.status.data or "e30=")):
         return
-    if not member.leaving and task_id not in fact.before.kills and not model.known_dead(task_id):
+    if (
+        not member.leaving
+        and task_id not in fact.before.pending_kills
+        and not model.known_dead(task_id)
+    ):
         yield f"{task_id} is drained, but {member.name} is not marked for replacement"
 
 
@@ -301,7 +305,7 @@ def machines_are_left_in_time(books: Books, fact: Stepped) -> Iterator[str]:
     if not machines or fact.before.phase != model.phase or model.phase not in CHANGING:
         return
     for member in (one for one in model.record.members if one.outside is None):
-        named = any(machine.is_of(member.hostname, member.host) for machine in machines)
+        named = any(machine.matches_agent(member.hostname, member.host) for machine in machines)
         if named and not member.leaving:
             yield f"{member.name} stays on {member.hostname}, which is scheduled for maintenance"
 
@@ -315,7 +319,7 @@ def the_way_back_leads_back(books: Books, fact: Released) -> Iterator[str]:
         return
     rollout = record.rollout
     for task in fact.command.tasks:
-        member = record.owner(task.id)
+        member = record.member_of_task(task.id)
         if member is None or not _differs(member, rollout.former):
             continue
         if rollout.undone and not rollout.stopped:

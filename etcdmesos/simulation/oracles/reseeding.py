@@ -58,7 +58,7 @@ def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str
     reseed, told, record = fact.record.reseed, books.to(fact.process), fact.record
     if reseed is None or not _goes_on(before, reseed):
         return
-    if reseed.living:
+    if reseed.cluster_was_serving:
         return  # see `the_living_are_set_back_when_asked`
     dead = dead_members(told, record)
     for name in _leaders_named(told, books, record):
@@ -181,7 +181,7 @@ def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
     before, after = books.durable, fact.record
     if before is None or before.reseed is None or before.generation == after.generation:
         return
-    if before.reseed.living:
+    if before.reseed.cluster_was_serving:
         return  # see `setting_back_is_told`
     reseed, told = before.reseed, after.reseeds[-1] if after.reseeds else None
     if told is None or told.generation != after.generation:

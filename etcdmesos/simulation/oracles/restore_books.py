@@ -11,8 +11,8 @@ from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restore, Restored, RestoreStage
+from etcdmesos.cluster.state.reseed import CompletedReseed
+from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import DataRestored, MomentBuilt, Released, Stepped
 
@@ -85,7 +85,7 @@ class RestoreBooks:
         elif isinstance(event, RestoreAsked):
             self.asked.add(process)
             # A second order is refused while the first one is prepared.
-            if event.over_living and fact.before.restore_prepared() is None:
+            if event.over_living and fact.before.pending_rollback() is None:
                 self.asked_over_living[process] = acknowledged
 
     def stored(self, before: Record | None, after: Record) -> None:
@@ -190,13 +190,17 @@ def backup_order(command: Command) -> orders.Backup | None:
     if not isinstance(command, SendMessage):
         return None
     order = orders.decode(command.data)
-    return order if isinstance(order, orders.Backup) and order.name != export.FILE else None
+    return (
+        order
+        if isinstance(order, orders.Backup) and order.name != export.EXPORT_FILE_NAME
+        else None
+    )
 
 
 def _published(record: Record | None) -> int:
     """The newest revision on record that a backup has to have; 0 where revisions began anew."""
     if record is None:
         return 0
-    made: tuple[Reseeded | Restored, ...] = (*record.reseeds, *record.restores)
+    made: tuple[CompletedReseed | CompletedRestore, ...] = (*record.reseeds, *record.restores)
     began_anew = any(one.generation == record.generation and not one.bump for one in made)
     return 0 if began_anew else record.highest_revision

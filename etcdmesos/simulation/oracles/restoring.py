@@ -147,7 +147,7 @@ def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[s
     before, reseed = books.durable, fact.record.reseed
     if reseed is None or reseed.point is None or before is None:
         return
-    if not reseed.living and _lost_quorum(before):
+    if not reseed.cluster_was_serving and _lost_quorum(before):
         return
     if before.reseed is not None and before.reseed.point == reseed.point:
         return
@@ -171,7 +171,7 @@ def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[s
 
 def _lost_quorum(record: Record) -> bool:
     """Whether a reseed is in progress that began after a loss of quorum.  It may use a backup."""
-    return record.reseed is not None and not record.reseed.living
+    return record.reseed is not None and not record.reseed.cluster_was_serving
 
 
 # How it goes
@@ -318,7 +318,7 @@ def setting_back_is_told(books: Books, fact: Stored) -> Iterator[str]:
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     reseed, told = before.reseed, after.restores[-1] if after.restores else None
-    if reseed.point is None or not reseed.living:
+    if reseed.point is None or not reseed.cluster_was_serving:
         return
     if told is None or told.generation != after.generation:
         yield f"generation {after.generation} is current, but the rollback is not reported"

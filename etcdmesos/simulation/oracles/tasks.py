@@ -37,7 +37,7 @@ def strays_are_ended(books: Books, fact: Stepped) -> Iterator[str]:
     now_asked = {x.task_id for x in fact.step.commands if isinstance(x, Kill)}
     patience = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(told.alive):
-        if model.record.holder(task_id) is not None or task_id in now_asked:
+        if model.record.member_or_leftover_of_task(task_id) is not None or task_id in now_asked:
             continue
         asked = told.asked.get(task_id)
         late = asked is None or fact.now - asked > patience
@@ -74,7 +74,7 @@ def shutdowns_follow_a_kill(books: Books, fact: Released) -> Iterator[str]:
     if not isinstance(fact.command, Shutdown):
         return
     record = books.record_of(fact.process)
-    former = record is not None and record.leftover_of(fact.command.executor_id) is not None
+    former = record is not None and record.leftover_of_task(fact.command.executor_id) is not None
     if former or fact.command.executor_id in books.ended_by_force:
         return  # it did not confirm a hold
     told, settings = books.to(fact.process), books.settings
@@ -93,7 +93,7 @@ def no_stray_survives(_books: Books, fact: Settled) -> Iterator[str]:
     if model is None or model.store.rebuilding:
         return
     for task_id in sorted(fact.alive):
-        if model.record.holder(task_id) is None:
+        if model.record.member_or_leftover_of_task(task_id) is None:
             yield f"{task_id} still runs, but is not in the record"
 
 
@@ -112,17 +112,17 @@ def acknowledges_what_it_took_in(_books: Books, fact: Stepped) -> Iterator[str]:
     event, step = fact.event, fact.step
     acknowledged = [x.status.uuid for x in step.commands if isinstance(x, Acknowledge)]
     if not isinstance(event, TaskUpdated):
-        late = fact.before.mesos.unacknowledged if isinstance(event, RecordLoaded) else ()
+        late = fact.before.mesos.unacknowledged_updates if isinstance(event, RecordLoaded) else ()
         if not set(acknowledged) <= set(late):
             yield "an update is acknowledged that did not come with this event"
-        if late and step.model.in_charge and len(acknowledged) != len(late):
+        if late and step.model.may_change_record and len(acknowledged) != len(late):
             yield "updates from before the record was loaded are not acknowledged"
         return
     status = event.status
-    if acknowledged != ([status.uuid] if status.uuid and fact.before.in_charge else []):
+    if acknowledged != ([status.uuid] if status.uuid and fact.before.may_change_record else []):
         yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
-    stray = step.model.record.owner(status.task_id) is None
-    if stray and status.over:
+    stray = step.model.record.member_of_task(status.task_id) is None
+    if stray and status.terminal:
         return  # a stray is forgotten when it is over
     if stray or status.task_id in fact.before.tasks:
         held = fact.before.tasks.get(status.task_id)
@@ -224,7 +224,7 @@ def members_have_their_own_volumes(books: Books, fact: Obeyed) -> Iterator[str]:
     if record is None or not isinstance(command, Launch):
         return
     for task in command.tasks if fact.framework_id == record.framework_id else ():
-        member = record.holder(task.id)
+        member = record.member_or_leftover_of_task(task.id)
         own = record.claim_of(member.name).volume_id if member is not None else ""
         for one in task.resources:
             if volume_id(one) not in ("", own):

@@ -18,11 +18,11 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Record, Role, Step
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import MachineWindow
-from etcdmesos.mesos.tasks import ALIVE, HEARSAY, TaskState
+from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE, TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, decode
 from etcdmesos.simulation import facts as f
 from etcdmesos.statemachine.step import (
@@ -174,7 +174,7 @@ def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
         told.dead |= ended
         told.proven |= ended
     if isinstance(event, e.TaskUpdated) and event.status.dead:
-        owner = before.record.owner(event.status.task_id)
+        owner = before.record.member_of_task(event.status.task_id)
         if owner is not None:
             told.words.pop(owner.name, None)  # it says nothing of what may follow
         if no_quorum(before.record, _stopped(before.record, told.proven)):
@@ -210,7 +210,7 @@ def _probed(told: Told, event: e.MemberProbed, before: Model, settings: Settings
     told.refuse.discard(event.member)
     member = before.record.member(event.member)
     if event.health.serving_voter and member and member.step.value != "removing":
-        told.serving.add(before.record.token)
+        told.serving.add(before.record.cluster_token)
     ours = event.health.cluster_id == before.record.cluster_id
     # A dead leader is named until the next election.
     ended = _stopped(before.record, told.proven)
@@ -276,7 +276,7 @@ def _updated(told: Told, event: e.TaskUpdated) -> None:
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
         return  # about a second launch; the task of that ID may well run
     told.alive.discard(status.task_id)
-    if status.over:
+    if status.terminal:
         told.dead.add(status.task_id)
     if status.dead:
         told.proven.add(status.task_id)
@@ -297,7 +297,7 @@ def _updated(told: Told, event: e.TaskUpdated) -> None:
         told.reached.add(status.task_id)
     else:
         told.reached.discard(status.task_id)
-    if status.out_of_reach:
+    if status.unreachable:
         told.away.setdefault(status.task_id, told.now)
     else:
         told.away.pop(status.task_id, None)
@@ -341,7 +341,7 @@ def _failed(told: Told, event: CommandFailed) -> None:
     if isinstance(event.command, c.ProbeMember):
         told.words.pop(event.command.member, None)
         told.refuse.discard(event.command.member)
-        if lacks_access(event.reason):
+        if is_access_denied(event.reason):
             told.refuse.add(event.command.member)
             told.signs_until = told.now
     if isinstance(event.command, c.ProbeProgress) and told.progress_failed_at is None:
@@ -364,7 +364,7 @@ def _take_over(told: Told, loaded: Record | None) -> None:
     told.dead &= {task.id for task in tasks}
     told.dead |= {task.id for task in tasks if task.ended}
     told.proven &= told.dead
-    told.proven |= {t.id for t in tasks if t.ended and TaskState(t.ended) not in HEARSAY}
+    told.proven |= {t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE}
     if loaded is not None and loaded.change is not None:
         told.added.add(loaded.change.member)  # perhaps, by an earlier scheduler
 

@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.cluster.status.restore import of_the_failure
+from etcdmesos.cluster.status.restore import abandoned_restore_reason
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import (
@@ -89,14 +89,14 @@ def unfinished(fact: Settled, model: Model) -> str:
         return ""
     if Code.EARLIER_CLUSTER_HAS_BACKUPS in _codes(fact, model) and _backup_is_too_new(model):
         return ""
-    if record.moves_out and record.uninstalling:
+    if record.is_moving_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, but is not serving"
     if model.phase == "restoring":
         # Only people can start a scheduler with a newer etcd.
         told = _codes(fact, model)
         return "" if Code.BACKUP_TOO_NEW in told else "still restoring"
-    if model.phase == "lost" or of_the_failure(model):
+    if model.phase == "lost" or abandoned_restore_reason(model):
         if problem := _to_be_restored(fact, model):
             return problem
         if not record.members:
@@ -174,7 +174,7 @@ def _still_moving(record: Record) -> str:
 def _to_be_restored(fact: Settled, model: Model) -> str:
     """Why a cluster that is lost, or was to begin from a backup, may not be left as it is: somebody
     wants it restored, and it was not given up, or there is a backup that is whole."""
-    given_up = bool(of_the_failure(model))
+    given_up = bool(abandoned_restore_reason(model))
     if model.settings.restore.automatic and not given_up:
         return f"still {model.phase}, although an automatic restore is due"
     if fact.restored_on_demand and fact.restorable:
@@ -197,7 +197,7 @@ def _waiting_phases(fact: Settled, model: Model) -> tuple[str, ...]:
     if not model.record.served:
         return ()  # another attempt is made, or it counts as one that has served
     members = [m for m in model.record.members if m.step is not Step.ADDING]
-    if all(model.ended(m) or m.name in fact.never_joined for m in members):
+    if all(model.has_exited(m) or m.name in fact.never_joined for m in members):
         return ("lost",)
     # A change that was in flight when the quorum went stays in flight.
     return ("degraded", "reconfiguring")
@@ -255,7 +255,7 @@ def backups_are_of_voters(books: Books, fact: Released) -> Iterator[str]:
         return
     if order.name in books.backups.floor_of:
         return  # repeated
-    member = record.owner(order.task_id)
+    member = record.member_of_task(order.task_id)
     if member is None:
         yield f"{order.name} is requested from {order.task_id}, which is not in the record"
         return
@@ -307,7 +307,7 @@ def backups_go_on(books: Books, fact: Settled) -> Iterator[str]:
     if settings is None or fact.model is None or fact.model.phase != "healthy":
         return
     view = fact.model.backups
-    if view.run is not None and fact.now > view.run.ends_at + AFTER:
+    if view.run is not None and fact.now > view.run.deadline + AFTER:
         yield f"a backup of {view.run.member} never finishes"
     if view.run is None and view.due_at > fact.now + settings.interval + AFTER:
         yield f"the next backup is {view.due_at - fact.now:.0f} s away"

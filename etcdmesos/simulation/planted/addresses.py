@@ -19,4 +19,4 @@ def knows_machines_only_by_address() -> Cores:
     def at_its_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
         return [offer for offer in offers if offer.address == member.host]
 
-    return replacing(real_cores(), places, of_its_machine=at_its_address)
+    return replacing(real_cores(), places, offers_of_members_machine=at_its_address)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS, CONDITIONS
-from etcdmesos.cluster.invariants.step import RECONFIGURES
+from etcdmesos.cluster.invariants.step import MEMBERSHIP_COMMANDS
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Exit, Launch, Subscribe
 from etcdmesos.cluster.state.model import Context, Model
@@ -26,25 +26,27 @@ def bootstraps_again_when_all_are_dead() -> Cores:
     empty cluster replaces one that had data."""
 
     def never_served(context: Context) -> bool:
-        return CONDITIONS["never_served"](context) or CONDITIONS["all_gone"](context)
+        return CONDITIONS["never_served"](context) or CONDITIONS["all_members_lost"](context)
 
     def plan(context: Context) -> Context:
-        if CONDITIONS["all_gone"](context):
+        if CONDITIONS["all_members_lost"](context):
             return context.update_record(members=(), served=False, cluster_id="")
         return ACTIONS["plan_bootstrap"](context)
 
     def all_gone(context: Context) -> bool:
         watching = context.model.phase in ("healthy", "degraded")
-        return watching and CONDITIONS["all_gone"](context)
+        return watching and CONDITIONS["all_members_lost"](context)
 
     def late_to_join(context: Context) -> bool:
-        return CONDITIONS["late_to_join"](context) and not CONDITIONS["all_gone"](context)
+        return CONDITIONS["served_but_incomplete"](context) and not CONDITIONS["all_members_lost"](
+            context
+        )
 
     return scheduler_with(
         conditions={
             "never_served": never_served,
-            "late_to_join": late_to_join,
-            "all_gone": all_gone,
+            "served_but_incomplete": late_to_join,
+            "all_members_lost": all_gone,
         },
         actions={"plan_bootstrap": plan},
     )
@@ -55,9 +57,9 @@ def forgets_that_it_served() -> Cores:
     """A new scheduler loads the members, but forgets that the cluster has served."""
 
     def take(context: Context) -> Context:
-        return ACTIONS["take_record"](context).update_record(served=False)
+        return ACTIONS["handle_record_loaded"](context).update_record(served=False)
 
-    return scheduler_with(actions={"take_record": take})
+    return scheduler_with(actions={"handle_record_loaded": take})
 
 
 @planted("serving_is_noted")
@@ -65,16 +67,16 @@ def does_not_note_that_it_serves() -> Cores:
     """The scheduler does not record that it has seen a member serving."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_health"](context)
+        done = ACTIONS["handle_member_probed"](context)
         return done.update_record(served=context.model.record.served)
 
-    return scheduler_with(actions={"take_health": take})
+    return scheduler_with(actions={"handle_member_probed": take})
 
 
 @planted("no_bootstrap_beside_backups")
 def bootstraps_beside_its_backups() -> Cores:
     """A scheduler without a record ignores the backups of the cluster that was lost."""
-    return scheduler_with(actions={"note_timelines": lambda context: context})
+    return scheduler_with(actions={"find_unended_timelines": lambda context: context})
 
 
 @planted("looks_around_before_a_bootstrap")
@@ -87,9 +89,9 @@ def bootstraps_beside_a_namesake() -> Cores:
         ours = context.model.record.framework_id
         only = tuple(one for one in event.state.frameworks if one.id == ours)
         alone = evolve(event, state=evolve(event.state, frameworks=only))
-        return ACTIONS["take_master_state"](evolve(context, event=alone))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=alone))
 
-    return scheduler_with(actions={"take_master_state": take})
+    return scheduler_with(actions={"handle_master_state_read": take})
 
 
 @planted("looks_around_before_a_bootstrap")
@@ -104,9 +106,9 @@ def what_is_shown_is_all_there_is() -> Cores:
         if ours not in {framework.id for framework in event.state.frameworks}:
             shown = (*event.state.frameworks, own)
             event = evolve(event, state=evolve(event.state, frameworks=shown))
-        return ACTIONS["take_master_state"](evolve(context, event=event))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=event))
 
-    return scheduler_with(actions={"take_master_state": take})
+    return scheduler_with(actions={"handle_master_state_read": take})
 
 
 @planted("looks_around_before_a_bootstrap")
@@ -117,9 +119,9 @@ def does_not_wait_for_agents() -> Cores:
         event = context.event
         assert isinstance(event, e.MasterStateRead)
         complete = evolve(event, state=evolve(event.state, outstanding_agents=0))
-        return ACTIONS["take_master_state"](evolve(context, event=complete))
+        return ACTIONS["handle_master_state_read"](evolve(context, event=complete))
 
-    return scheduler_with(actions={"take_master_state": take})
+    return scheduler_with(actions={"handle_master_state_read": take})
 
 
 @planted("only_the_hopeless_are_given_up")
@@ -129,7 +131,7 @@ def gives_up_a_quorum() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         members = model.record.members
-        late = context.now - model.attempt_since > IMPATIENT
+        late = context.now - model.start_attempt_since > IMPATIENT
         if members and late and not any(m.step is Step.REMOVING for m in members):
             leaving = tuple(evolve(m, step=Step.REMOVING) for m in members)
             return context.update_record(members=leaving)
@@ -145,7 +147,7 @@ def one_dead_member_ends_the_attempt() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         members = model.record.members
-        if any(model.ended(m) for m in members) and members[0].step is not Step.REMOVING:
+        if any(model.has_exited(m) for m in members) and members[0].step is not Step.REMOVING:
             leaving = tuple(evolve(m, step=Step.REMOVING) for m in members)
             return context.update_record(members=leaving)
         return ACTIONS["plan_bootstrap"](context)
@@ -163,7 +165,7 @@ NOT_SAVED = "the record was not saved"
 @planted("only_the_leader_acts")
 def acts_after_suspension() -> Cores:
     """The scheduler keeps acting while its ZooKeeper session is suspended."""
-    return scheduler_with(actions={"suspend_leadership": lambda context: context})
+    return scheduler_with(actions={"handle_leadership_suspended": lambda context: context})
 
 
 @planted("only_the_leader_acts")
@@ -173,7 +175,9 @@ def goes_on_without_its_session() -> Cores:
     def nothing(context: Context) -> Context:
         return context
 
-    return scheduler_with(actions={"suspend_leadership": nothing, "lose_leadership": nothing})
+    return scheduler_with(
+        actions={"handle_leadership_suspended": nothing, "handle_leadership_lost": nothing}
+    )
 
 
 @planted("only_the_leader_acts")
@@ -182,9 +186,9 @@ def a_standby_takes_the_record_over() -> Cores:
 
     def take(context: Context) -> Context:
         leads = evolve(context.model.leadership, held=True)
-        return ACTIONS["take_record"](context.update(leadership=leads))
+        return ACTIONS["handle_record_loaded"](context.update(leadership=leads))
 
-    return scheduler_with(actions={"take_record": take})
+    return scheduler_with(actions={"handle_record_loaded": take})
 
 
 @planted("the_failed_over_stay_away", "the_core_takes_everything_in")
@@ -192,11 +196,11 @@ def kicks_the_other_off() -> Cores:
     """The scheduler treats "Framework failed over" as a broken connection, and subscribes again."""
 
     def give_up(context: Context) -> Context:
-        done = ACTIONS["give_up_framework"](context)
+        done = ACTIONS["handle_framework_refused"](context)
         ends = any(isinstance(command, Exit) for command in done.commands)
         return context if ends else done
 
-    return scheduler_with(actions={"give_up_framework": give_up})
+    return scheduler_with(actions={"handle_framework_refused": give_up})
 
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
@@ -205,10 +209,10 @@ def takes_an_unknown_epoch_for_its_own() -> Cores:
     never confirmed (a bug that the simulation found)."""
 
     def take(context: Context) -> Context:
-        store = evolve(context.model.store, doubtful=False)
-        return ACTIONS["take_record"](context.update(store=store))
+        store = evolve(context.model.store, epoch_claim_failed=False)
+        return ACTIONS["handle_record_loaded"](context.update(store=store))
 
-    return scheduler_with(actions={"take_record": take})
+    return scheduler_with(actions={"handle_record_loaded": take})
 
 
 @planted("changes_follow_a_write")
@@ -218,7 +222,7 @@ def asks_again_without_a_fence() -> Cores:
     def around(step: ClusterStep) -> ClusterStep:
         def unfenced(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             done = step(model, event, now)
-            asks = any(isinstance(command, RECONFIGURES) for command in done.commands)
+            asks = any(isinstance(command, MEMBERSHIP_COMMANDS) for command in done.commands)
             if not asks or done.save is None:
                 return done
             sequence = model.record.sequence
@@ -238,16 +242,16 @@ def takes_an_unknown_write_for_done() -> Cores:
     def note(context: Context) -> Context:
         event = context.event
         assert isinstance(event, SaveFailed)
-        return ACTIONS["note_save_failed"](context) if event.conflict else context
+        return ACTIONS["handle_save_failed"](context) if event.conflict else context
 
     def take(context: Context) -> Context:
         event = context.event
         if isinstance(event, CommandFailed) and event.reason == NOT_SAVED:
-            matters = isinstance(event.command, (Subscribe, Launch, *RECONFIGURES))
+            matters = isinstance(event.command, (Subscribe, Launch, *MEMBERSHIP_COMMANDS))
             return context.emit(event.command) if matters else context
-        return ACTIONS["take_outcome"](context)
+        return ACTIONS["handle_command_result"](context)
 
-    return scheduler_with(actions={"note_save_failed": note, "take_outcome": take})
+    return scheduler_with(actions={"handle_save_failed": note, "handle_command_result": take})
 
 
 @planted("nothing_grows_beside_written_data", "it_ends_well")

@@ -108,22 +108,22 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
 @planted("the_log_has_no_silent_hole")
 def goes_on_after_a_gap() -> Cores:
     """After a compaction the watch starts again at the newest revision, without a new backup."""
-    return replacing(real_cores(), follower, why_backup=lambda *_, **__: "")
+    return replacing(real_cores(), follower, new_backup_reason=lambda *_, **__: "")
 
 
 @planted("idle_clusters_store_little")
 def stores_empty_segments_all_the_time() -> Cores:
     """A segment is stored at every interval, whether there are writes or not."""
-    return replacing(real_cores(), follower, IDLE_EVERY=10.0)
+    return replacing(real_cores(), follower, IDLE_SEGMENT_SECONDS=10.0)
 
 
 @planted("backups_are_not_endless")
 def every_log_is_too_long() -> Cores:
     """The first segment already reaches the log's length limit, so each backup triggers another."""
-    return replacing(real_cores(), follower, MOST_SEGMENTS=1)
+    return replacing(real_cores(), follower, MAX_SEGMENTS_PER_BACKUP=1)
 
 
 @planted("closed_logs_are_complete")
 def reopens_before_the_mark_is_gone() -> Cores:
     """Writes are allowed again while the target still says that the cluster is closed."""
-    return replacing(real_cores(), closing, unmarked=lambda _: True)
+    return replacing(real_cores(), closing, closed_mark_removed=lambda _: True)

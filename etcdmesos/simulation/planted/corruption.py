@@ -46,8 +46,8 @@ def trusts_the_name_in_the_alarm() -> Cores:
     """The member that etcd's alarm names is marked as corrupt without a comparison."""
 
     def plan(context: Context) -> Context:
-        named = alarm._raised(context.model, context.now)
-        return alarm.plan_corrupt_alarm(alarm._mark_named(context, named))
+        named = alarm._corrupt_alarms(context.model, context.now)
+        return alarm.plan_corrupt_alarm(alarm._mark_accused_members(context, named))
 
     return scheduler_with({"plan_corrupt_alarm": plan})
 
@@ -60,9 +60,11 @@ def disarms_at_once() -> Cores:
         model, now = context.model, context.now
         serving = [m for m in voters(model.record) if m.name in assess(model, now).agreeing]
         if serving and any(member.corrupt for member in model.record.members):
-            for raised in alarm._raised(model, now)[:1]:
-                disarm = DisarmAlarm(member=serving[0].name, alarm=raised, **serving[0].reached)
-                context = context.ask(disarm, every=alarm.DISARM_AGAIN)
+            for raised in alarm._corrupt_alarms(model, now)[:1]:
+                disarm = DisarmAlarm(
+                    member=serving[0].name, alarm=raised, **serving[0].connection_args
+                )
+                context = context.ask(disarm, every=alarm.DISARM_RETRY_SECONDS)
         return alarm.plan_corrupt_alarm(context)
 
     return scheduler_with({"plan_corrupt_alarm": plan})
@@ -72,7 +74,7 @@ def disarms_at_once() -> Cores:
 def adds_beside_a_disagreement() -> Cores:
     """A dead member is replaced although the two others differ.  The new one gets the damaged
     leader's snapshot, and the two outvote the sound member."""
-    return replacing(scheduler_with(), next_change, disagree=lambda _: False)
+    return replacing(scheduler_with(), next_change, members_disagree=lambda _: False)
 
 
 @planted("damaged_members_leave")
@@ -112,4 +114,4 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 @planted("damaged_data_is_kept")
 def discards_corrupt_data() -> Cores:
     """A corrupt member is removed like a dead one: its task is killed, and its data is deleted."""
-    return replacing(scheduler_with(), removal, after_corruption=lambda *_: ())
+    return replacing(scheduler_with(), removal, leftovers_after_corruption=lambda *_: ())

@@ -7,8 +7,8 @@ from attrs import evolve
 from etcdmesos.executor.commands import Prepare, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import ACTIONS, CONDITIONS
 from etcdmesos.executor.events import EtcdExited
-from etcdmesos.executor.model import Context, Ending, Process
-from etcdmesos.executor.plans import arguments
+from etcdmesos.executor.model import Context, Process, StatusContent
+from etcdmesos.executor.plans import member_arguments
 from etcdmesos.simulation.executor_host import AskPeers
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import executor_with, planted
@@ -20,7 +20,7 @@ def says_the_end_before_etcd_is_reaped() -> Cores:
     """A killed task is reported as soon as the signal is sent."""
 
     def etcd_gone(context: Context) -> bool:
-        return CONDITIONS["etcd_gone"](context) or context.model.etcd.signalled != 0
+        return CONDITIONS["etcd_gone"](context) or context.model.etcd.last_signal != 0
 
     return executor_with(conditions={"etcd_gone": etcd_gone})
 
@@ -43,13 +43,13 @@ def starts_a_second_etcd() -> Cores:
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_probe"](context)
         etcd = done.model.etcd
-        unwell = etcd.unwell_since is not None and context.now - etcd.unwell_since > 2.0
+        unwell = etcd.not_serving_since is not None and context.now - etcd.not_serving_since > 2.0
         if not unwell or etcd.process is not Process.ALIVE:
             return done
         spec = done.model.spec
         assert spec is not None
-        again = StartEtcd(run=etcd.run, arguments=arguments(spec, done.model.data_directory))
-        return done.with_etcd(unwell_since=None).emit(again)
+        again = StartEtcd(run=etcd.run, arguments=member_arguments(spec, done.model.data_directory))
+        return done.with_etcd(not_serving_since=None).emit(again)
 
     return executor_with(actions={"plan_probe": plan})
 
@@ -103,14 +103,14 @@ def drops_updates_without_an_agent() -> Cores:
     """The executor drops status updates while its agent is down, as pymesos does."""
 
     def note(context: Context) -> Context:
-        done = ACTIONS["note_disconnected"](context)
+        done = ACTIONS["handle_disconnected"](context)
         return done.update(updates=())
 
     def plan(context: Context) -> Context:
-        done = ACTIONS["plan_report"](context)
+        done = ACTIONS["plan_status_update"](context)
         return done if done.model.link.subscribed else done.update(updates=())
 
-    return executor_with(actions={"note_disconnected": note, "plan_report": plan})
+    return executor_with(actions={"handle_disconnected": note, "plan_status_update": plan})
 
 
 @planted("updates_reach_their_agents", "it_ends_well")
@@ -118,7 +118,7 @@ def a_failed_update_is_not_repeated() -> Cores:
     """A status update is sent only once, and a failure is only logged."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_outcome"](context)
+        done = ACTIONS["handle_command_result"](context)
         event = context.event
         command = getattr(event, "command", None)
         if not isinstance(command, SendUpdate) or isinstance(event, CommandDone):
@@ -126,14 +126,14 @@ def a_failed_update_is_not_repeated() -> Cores:
         kept = tuple(u for u in done.model.updates if u.uuid != command.update.uuid)
         return done.update(updates=kept)
 
-    return executor_with(actions={"take_outcome": take})
+    return executor_with(actions={"handle_command_result": take})
 
 
 @planted("it_does_not_spin", "it_ends_well", "no_stray_survives")
 def stays_after_a_kill() -> Cores:
     """After its final update, the executor keeps running and holds its resources (a known bug of
     the original etcd-mesos)."""
-    return executor_with(conditions={"last_word_heard": lambda _: False})
+    return executor_with(conditions={"final_update_settled": lambda _: False})
 
 
 @planted("the_deposed_order_nothing")
@@ -142,10 +142,10 @@ def takes_orders_of_an_old_epoch() -> Cores:
 
     def take(context: Context) -> Context:
         seen = context.model.record.epoch
-        done = ACTIONS["take_message"](context.with_record(epoch=0))
+        done = ACTIONS["handle_message"](context.with_record(epoch=0))
         return done if done.model.record.epoch else done.with_record(epoch=seen)
 
-    return executor_with(actions={"take_message": take})
+    return executor_with(actions={"handle_message": take})
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
@@ -165,11 +165,11 @@ def believes_a_peer_that_replays_its_log() -> Cores:
         event = context.event
         unlisted = isinstance(event, CommandFailed) and isinstance(event.command, AskPeers)
         if not unlisted or context.model.phase != "restarting":
-            return ACTIONS["take_outcome"](context)
-        ending = Ending(state="TASK_FAILED", message="the member was removed", for_good=True)
-        return context.update(ending=ending).enter("reporting")
+            return ACTIONS["handle_command_result"](context)
+        ending = StatusContent(state="TASK_FAILED", message="the member was removed", for_good=True)
+        return context.update(final_status=ending).enter("reporting")
 
-    return executor_with(actions={"plan_restart": plan, "take_outcome": take})
+    return executor_with(actions={"plan_restart": plan, "handle_command_result": take})
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")

@@ -127,13 +127,13 @@ def epoch_is_not_raised() -> Cores:
     """A new scheduler keeps the previous scheduler's epoch."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_record"](context)
+        done = ACTIONS["handle_record_loaded"](context)
         loaded = context.event.record if isinstance(context.event, e.RecordLoaded) else None
         if loaded is None or done.model.record.epoch == loaded.epoch:
             return done
         return done.update_record(epoch=loaded.epoch, sequence=loaded.sequence + 1)
 
-    return scheduler_with(actions={"take_record": take})
+    return scheduler_with(actions={"handle_record_loaded": take})
 
 
 @planted("subscribes_after_takeover")
@@ -144,9 +144,9 @@ def subscribes_before_the_takeover() -> Cores:
         mesos, leads = context.model.mesos, context.model.leadership.held
         if leads and not (context.model.store.loaded or mesos.subscribed):
             context = context.ask(Subscribe(framework_id=context.model.record.framework_id))
-        return ACTIONS["keep_links"](context)
+        return ACTIONS["plan_connections"](context)
 
-    return scheduler_with(actions={"keep_links": keep})
+    return scheduler_with(actions={"plan_connections": keep})
 
 
 @planted("nothing_changes_without_links", "only_the_leader_acts", "kills_are_on_record")
@@ -172,10 +172,10 @@ def skips_the_reconciliation() -> Cores:
 
     def recovered(context: Context) -> bool:
         model = context.model
-        quiet = evolve(model.mesos, unaccounted=frozenset())
-        return CONDITIONS["recovered"](context.update(mesos=quiet))
+        quiet = evolve(model.mesos, unreconciled_tasks=frozenset())
+        return CONDITIONS["ready_and_reconciled"](context.update(mesos=quiet))
 
-    return scheduler_with(conditions={"recovered": recovered})
+    return scheduler_with(conditions={"ready_and_reconciled": recovered})
 
 
 @planted("nothing_changes_without_links")
@@ -184,11 +184,11 @@ def does_not_look_around() -> Cores:
 
     def recovered(context: Context) -> bool:
         mesos = context.model.mesos
-        return context.model.store.loaded and mesos.subscribed and not mesos.unaccounted
+        return context.model.store.loaded and mesos.subscribed and not mesos.unreconciled_tasks
 
     def keep(context: Context) -> Context:
         mesos = context.model.mesos
-        if mesos.subscribed and mesos.state is None:
+        if mesos.subscribed and mesos.master_state is None:
             ours = ListedFramework(
                 id=context.model.record.framework_id,
                 name="",
@@ -202,10 +202,12 @@ def does_not_look_around() -> Cores:
                 unreachable_agents=0,
                 frameworks=(ours,),
             )
-            context = context.update(mesos=evolve(mesos, state=state))
-        return ACTIONS["keep_links"](context)
+            context = context.update(mesos=evolve(mesos, master_state=state))
+        return ACTIONS["plan_connections"](context)
 
-    return scheduler_with(conditions={"recovered": recovered}, actions={"keep_links": keep})
+    return scheduler_with(
+        conditions={"ready_and_reconciled": recovered}, actions={"plan_connections": keep}
+    )
 
 
 @planted("kills_are_on_record", "nothing_changes_without_links")
@@ -214,16 +216,16 @@ def kills_members_as_strays() -> Cores:
     to members with an empty name."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_task_update"](context)
+        done = ACTIONS["handle_task_updated"](context)
         event = context.event
         assert isinstance(event, e.TaskUpdated)
-        member = done.model.record.owner(event.status.task_id)
+        member = done.model.record.member_of_task(event.status.task_id)
         if member is None or member.id or event.status.dead:
             return done
         kill = Kill(task_id=event.status.task_id, agent_id=event.status.agent_id)
         return done.emit(kill) if done.model.phase != "recovering" else done
 
-    return scheduler_with(actions={"take_task_update": take})
+    return scheduler_with(actions={"handle_task_updated": take})
 
 
 @planted(
@@ -239,7 +241,7 @@ def ignores_a_failed_save() -> Cores:
     def note(context: Context) -> Context:
         return context.update(store=StoreLink(loaded=True))
 
-    return scheduler_with(actions={"note_save_failed": note})
+    return scheduler_with(actions={"handle_save_failed": note})
 
 
 @planted("nothing_changes_without_links")
@@ -293,10 +295,10 @@ def never_subscribes_again() -> Cores:
     """The scheduler never subscribes again after it loses its subscription."""
 
     def note(context: Context) -> Context:
-        done = ACTIONS["note_disconnected"](context)
+        done = ACTIONS["handle_disconnected"](context)
         return done.update(mesos=evolve(done.model.mesos, subscribe_at=math.inf))
 
-    return scheduler_with(actions={"note_disconnected": note})
+    return scheduler_with(actions={"handle_disconnected": note})
 
 
 @planted("it_ends_well", "no_stray_survives")
@@ -304,10 +306,10 @@ def never_loads_again() -> Cores:
     """The scheduler does not retry a failed read of the record."""
 
     def note(context: Context) -> Context:
-        done = ACTIONS["note_record_unavailable"](context)
-        return done.update(store=evolve(done.model.store, load_at=math.inf))
+        done = ACTIONS["handle_record_unavailable"](context)
+        return done.update(store=evolve(done.model.store, next_load_at=math.inf))
 
-    return scheduler_with(actions={"note_record_unavailable": note})
+    return scheduler_with(actions={"handle_record_unavailable": note})
 
 
 @planted("it_ends_well")
@@ -318,9 +320,9 @@ def reconciles_once() -> Cores:
         mesos = context.model.mesos
         if mesos.subscribed and mesos.reconcile_wait > context.model.settings.reconcile_first:
             context = context.update(mesos=evolve(mesos, reconcile_at=math.inf))
-        return ACTIONS["keep_links"](context)
+        return ACTIONS["plan_connections"](context)
 
-    return scheduler_with(actions={"keep_links": keep})
+    return scheduler_with(actions={"plan_connections": keep})
 
 
 @planted("it_ends_well")
@@ -329,7 +331,7 @@ def an_unanswered_launch_is_waited_for() -> Cores:
 
     def plan(context: Context) -> Context:
         if context.model.record.members:
-            context = context.update(attempt_since=context.now)
+            context = context.update(start_attempt_since=context.now)
         return ACTIONS["plan_bootstrap"](context)
 
     return scheduler_with(actions={"plan_bootstrap": plan})
@@ -343,7 +345,7 @@ def waits_for_the_unreachable() -> Cores:
     def plan(context: Context) -> Context:
         model = context.model
         leaving = [m for m in model.record.members if m.step.value == "removing"]
-        if leaving and not all(model.ended(m) for m in leaving):
+        if leaving and not all(model.has_exited(m) for m in leaving):
             return context
         return ACTIONS["plan_bootstrap"](context)
 

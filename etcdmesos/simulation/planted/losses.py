@@ -13,7 +13,7 @@ from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
-from etcdmesos.executor.holding import take_log
+from etcdmesos.executor.holding import handle_log_read
 from etcdmesos.executor.model import Context as ExecutorContext
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
@@ -38,7 +38,9 @@ def trusts_an_old_record() -> Cores:
     real = rule_for(acts.StopTask)
 
     def stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
-        return Granted() if model.record.owner(act.task_id) is None else real(model, act, now)
+        return (
+            Granted() if model.record.member_of_task(act.task_id) is None else real(model, act, now)
+        )
 
     return replacing(gate_with({acts.StopTask: stop}), stale_record, is_newer=lambda *_: False)
 
@@ -47,7 +49,9 @@ def trusts_an_old_record() -> Cores:
 def discards_a_seed_that_serves() -> Cores:
     """A seed member's timeout runs while no scheduler can observe it.  The member is then discarded
     with the writes that it has accepted."""
-    cores = gate_with({acts.DiscardSeed: lambda *_: Granted()}, stop_timers=lambda context: context)
+    cores = gate_with(
+        {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
+    )
     return evolve(cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER)))
 
 
@@ -77,11 +81,13 @@ def cuts_the_log_at_the_commit_index() -> Cores:
     """A seed gets only the entries that its member has stored as committed."""
 
     def cut(context: ExecutorContext) -> ExecutorContext:
-        end = take_log(context).model.reseed.log_end
+        end = handle_log_read(context).model.reseed.log_end
         assert end is not None
-        return take_log(context).with_reseed(log_end=evolve(end, last_index=end.commit_index))
+        return handle_log_read(context).with_reseed(
+            log_end=evolve(end, last_index=end.commit_index)
+        )
 
-    return executor_with({"take_log": cut})
+    return executor_with({"handle_log_read": cut})
 
 
 @planted(KEPT)
@@ -114,7 +120,9 @@ def takes_the_undo_before_the_stop() -> Cores:
     """The undo of a rollback is only the backup of the running cluster, so it lacks the writes that
     were acknowledged until the members stopped."""
     return replacing(
-        gate_with({}), undo, choose_source=lambda _, reseed, **__: UndoSaved(backup=reseed.before)
+        gate_with({}),
+        undo,
+        choose_undo_source=lambda _, reseed, **__: UndoSaved(backup=reseed.before),
     )
 
 

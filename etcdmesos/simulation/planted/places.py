@@ -10,7 +10,7 @@ from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.rollout.undo import UNDONE
 from etcdmesos.cluster.state.commands import Decline, Launch, Revive
 from etcdmesos.cluster.state.events import InverseOfferRescinded
-from etcdmesos.cluster.state.model import Context, KillAsked
+from etcdmesos.cluster.state.model import Context, PendingKill
 from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, Rollout
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
@@ -84,12 +84,12 @@ def keeps_offers_of_an_old_subscription() -> Cores:
     """Offers survive the loss of the subscription."""
 
     def note(context: Context) -> Context:
-        return ACTIONS["note_disconnected"](context).update(offers=context.model.offers)
+        return ACTIONS["handle_disconnected"](context).update(offers=context.model.offers)
 
     def take(context: Context) -> Context:
-        return ACTIONS["take_subscription"](context).update(offers=context.model.offers)
+        return ACTIONS["handle_subscribed"](context).update(offers=context.model.offers)
 
-    return scheduler_with(actions={"note_disconnected": note, "take_subscription": take})
+    return scheduler_with(actions={"handle_disconnected": note, "handle_subscribed": take})
 
 
 @planted("it_ends_well")
@@ -213,10 +213,14 @@ def restarts_whoever_is_to() -> Cores:
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_membership"](context)
         for member in context.model.record.members:
-            if member.renewal and not (context.model.ended(member) or context.model.ending(member)):
+            if member.renewal and not (
+                context.model.has_exited(member) or context.model.is_being_killed(member)
+            ):
                 task = member.tasks[-1]
-                asked = KillAsked(agent_id=task.agent_id, executor_id=task.executor_id)
-                context = context.update(kills={**context.model.kills, task.id: asked})
+                asked = PendingKill(agent_id=task.agent_id, executor_id=task.executor_id)
+                context = context.update(
+                    pending_kills={**context.model.pending_kills, task.id: asked}
+                )
         return context
 
     return planned_by(plan)
@@ -233,13 +237,13 @@ def does_not_hear_of_a_drain() -> Cores:
     """The scheduler ignores the drain notice in an executor's status update."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_task_update"](context)
+        done = ACTIONS["handle_task_updated"](context)
         for member in done.model.record.members:
             if member.leaving == BY_DRAIN:
                 done = done.update_member(evolve(member, leaving=""))
         return done
 
-    return scheduler_with(actions={"take_task_update": take})
+    return scheduler_with(actions={"handle_task_updated": take})
 
 
 @planted("the_way_back_leads_back")
@@ -258,7 +262,7 @@ def gives_the_next_one_what_was_given_up() -> Cores:
 def _by_the_flags(when: Callable[[Rollout], bool]) -> Cores:
     def launching(name: str) -> Action:
         def plan(context: Context) -> Context:
-            former, flags = context.model.settings, context.model.flags
+            former, flags = context.model.settings, context.model.flag_settings
             rollout = context.model.record.rollout
             if flags is None or rollout is None or not when(rollout):
                 return ACTIONS[name](context)

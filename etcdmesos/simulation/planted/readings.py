@@ -12,7 +12,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Acknowledge, ProbeMember
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.etcd.world import Done, EtcdClient
@@ -65,7 +65,7 @@ def a_refusal_is_silence() -> Cores:
     repeatedly take down a cluster that has authentication enabled."""
 
     def without_words(event: Event) -> Event:
-        if isinstance(event, e.CommandFailed) and lacks_access(event.reason):
+        if isinstance(event, e.CommandFailed) and is_access_denied(event.reason):
             return evolve(event, reason="no answer")
         return event
 
@@ -88,9 +88,9 @@ def acknowledges_before_taking_in() -> Cores:
         assert isinstance(event, e.TaskUpdated)
         if context.model.phase == "recovering" and event.status.uuid:
             return context.emit(Acknowledge(status=event.status))
-        return ACTIONS["take_task_update"](context)
+        return ACTIONS["handle_task_updated"](context)
 
-    return scheduler_with(actions={"take_task_update": take})
+    return scheduler_with(actions={"handle_task_updated": take})
 
 
 @planted("acknowledges_what_it_took_in")
@@ -100,14 +100,14 @@ def never_acknowledges_an_end() -> Cores:
     def take(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.TaskUpdated)
-        done = ACTIONS["take_task_update"](context)
+        done = ACTIONS["handle_task_updated"](context)
         if not event.status.dead:
             return done
         return evolve(
             done, commands=tuple(c for c in done.commands if not isinstance(c, Acknowledge))
         )
 
-    return scheduler_with(actions={"take_task_update": take})
+    return scheduler_with(actions={"handle_task_updated": take})
 
 
 @planted("strays_are_ended", "no_stray_survives")
@@ -117,7 +117,9 @@ def never_kills_strays() -> Cores:
 
     def plan(context: Context) -> Context:
         tasks = context.model.tasks
-        done = ACTIONS["plan_kills"](context.update(tasks=without(tasks, *context.model.strays())))
+        done = ACTIONS["plan_kills"](
+            context.update(tasks=without(tasks, *context.model.stray_tasks()))
+        )
         return done.update(tasks=tasks)
 
     return scheduler_with(actions={"plan_kills": plan})
@@ -134,8 +136,8 @@ def asks_once_to_end() -> Cores:
     """The scheduler sends one KILL, and no SHUTDOWN if the KILL is lost or ignored."""
 
     def plan(context: Context) -> Context:
-        asked = {i: evolve(kill, again_at=1e12) for i, kill in context.model.kills.items()}
-        return ACTIONS["plan_kills"](context.update(kills=asked))
+        asked = {i: evolve(kill, retry_at=1e12) for i, kill in context.model.pending_kills.items()}
+        return ACTIONS["plan_kills"](context.update(pending_kills=asked))
 
     return scheduler_with(actions={"plan_kills": plan})
 
@@ -148,7 +150,10 @@ def a_quorum_is_healthy() -> Cores:
         return assess(context.model, context.now).serving
 
     return scheduler_with(
-        conditions={"all_well": all_well, "unwell": lambda context: not all_well(context)}
+        conditions={
+            "cluster_is_healthy": all_well,
+            "cluster_is_unhealthy": lambda context: not all_well(context),
+        }
     )
 
 
@@ -159,14 +164,14 @@ def a_leader_is_progress() -> Cores:
     def take(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        done = ACTIONS["take_health"](context)
+        done = ACTIONS["handle_member_probed"](context)
         if not event.health.leader:
             return done
         return done.update(
-            progress=evolve(done.model.progress, made_at=context.now, failing_since=None)
+            write_probe=evolve(done.model.write_probe, committed_at=context.now, failing_since=None)
         )
 
-    return scheduler_with(actions={"take_health": take})
+    return scheduler_with(actions={"handle_member_probed": take})
 
 
 @planted("serving_is_seen", "healthy_is_seen")
@@ -176,14 +181,14 @@ def one_answers_for_all() -> Cores:
     def take(context: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        done = ACTIONS["take_health"](context)
+        done = ACTIONS["handle_member_probed"](context)
         if not event.health.serving_voter:
             return done
-        seen = done.model.view(event.member)
+        seen = done.model.member_view(event.member)
         views = {m.name: seen for m in done.model.record.members}
-        return done.update(views={**done.model.views, **views})
+        return done.update(member_views={**done.model.member_views, **views})
 
-    return scheduler_with(actions={"take_health": take})
+    return scheduler_with(actions={"handle_member_probed": take})
 
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well", "the_headline_is_true")
@@ -191,17 +196,17 @@ def health_never_ages() -> Cores:
     """A member's last successful probe never expires, so failed probes have no effect."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_outcome"](context)
+        done = ACTIONS["handle_command_result"](context)
         views = {
             name: evolve(view, failing_since=None, latest_at=context.now)
-            for name, view in done.model.views.items()
+            for name, view in done.model.member_views.items()
         }
-        progress = evolve(done.model.progress, failing_since=None)
-        if progress.made_at is not None:
-            progress = evolve(progress, made_at=context.now)
-        return done.update(views=views, progress=progress)
+        progress = evolve(done.model.write_probe, failing_since=None)
+        if progress.committed_at is not None:
+            progress = evolve(progress, committed_at=context.now)
+        return done.update(member_views=views, write_probe=progress)
 
-    return scheduler_with(actions={"take_outcome": take})
+    return scheduler_with(actions={"handle_command_result": take})
 
 
 @planted("it_ends_well", "the_headline_is_true")
@@ -209,9 +214,13 @@ def a_failed_probe_is_the_last() -> Cores:
     """A member is never probed again after one failed probe."""
 
     def plan(context: Context) -> Context:
-        failing = {n: v for n, v in context.model.views.items() if v.failing_since is not None}
-        never = {n: evolve(v, probe_at=context.now + 3600.0) for n, v in failing.items()}
-        return ACTIONS["plan_probes"](context.update(views={**context.model.views, **never}))
+        failing = {
+            n: v for n, v in context.model.member_views.items() if v.failing_since is not None
+        }
+        never = {n: evolve(v, next_probe_at=context.now + 3600.0) for n, v in failing.items()}
+        return ACTIONS["plan_probes"](
+            context.update(member_views={**context.model.member_views, **never})
+        )
 
     return scheduler_with(actions={"plan_probes": plan})
 
@@ -224,7 +233,7 @@ def only_a_refusal_is_silence() -> Cores:
     def around(step: ClusterStep) -> ClusterStep:
         def read(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, CommandFailed) and isinstance(event.command, ProbeMember):
-                known = model.view(event.command.member).latest
+                known = model.member_view(event.command.member).latest
                 if known is not None and WITHOUT_A_WORD in event.reason:
                     event = e.MemberProbed(member=event.command.member, health=known)
             return step(model, event, now)
@@ -257,6 +266,6 @@ def certifies_the_healthy_alone() -> Cores:
     def take(context: Context) -> Context:
         if context.model.phase not in ("bootstrapping", "healthy"):
             return context
-        return ACTIONS["take_certificate_request"](context)
+        return ACTIONS["handle_certificate_request"](context)
 
-    return scheduler_with(actions={"take_certificate_request": take})
+    return scheduler_with(actions={"handle_certificate_request": take})

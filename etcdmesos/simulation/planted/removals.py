@@ -21,8 +21,16 @@ from etcdmesos.cluster.state.commands import (
     RemoveMember,
 )
 from etcdmesos.cluster.state.model import Context, HeldOffer
-from etcdmesos.cluster.state.record import BY_MOVE, Change, ChangeKind, Member, Record, Role, Step
-from etcdmesos.cluster.volumes import leave_volumes
+from etcdmesos.cluster.state.record import (
+    BY_MOVE,
+    ChangeKind,
+    Member,
+    MembershipChange,
+    Record,
+    Role,
+    Step,
+)
+from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
@@ -39,14 +47,18 @@ def takes_a_failed_probe_for_death() -> Cores:
     def plan(context: Context) -> Context:
         views = {
             name: evolve(view, failing_since=LONG_AGO) if view.failing_since is not None else view
-            for name, view in context.model.views.items()
+            for name, view in context.model.member_views.items()
         }
         apart = {n: LONG_AGO for n, view in views.items() if view.failing_since is not None}
-        done = ACTIONS["plan_membership"](context.update(views=views, apart_since=apart))
+        done = ACTIONS["plan_membership"](
+            context.update(member_views=views, disconnected_since=apart)
+        )
         return done.update(
-            views={
-                name: context.model.views.get(name, view) if view == views.get(name) else view
-                for name, view in done.model.views.items()
+            member_views={
+                name: context.model.member_views.get(name, view)
+                if view == views.get(name)
+                else view
+                for name, view in done.model.member_views.items()
             }
         )
 
@@ -71,14 +83,14 @@ def _removing_the_unreachable(after: float | None) -> Callable[[Context], Contex
 
     def plan(context: Context) -> Context:
         model = context.model
-        state, listing = assess(model, context.now), model.membership.listing
+        state, listing = assess(model, context.now), model.membership.member_list
         busy = model.under_way(OfMembership) or model.record.change is not None
         if not state.serving or busy or listing is None:
             return ACTIONS["plan_membership"](context)
         limit = model.settings.member_timeout if after is None else after
         for member in model.record.members:
-            entry = listing.entry(member.id)
-            away = [model.out_of_reach.get(t.id, math.inf) for t in member.tasks]
+            entry = listing.by_id(member.id)
+            away = [model.unreachable_since.get(t.id, math.inf) for t in member.tasks]
             if entry is None or entry.learner or all(context.now - at < limit for at in away):
                 continue
             rest = [one.id for one in listing.members if not one.learner and one != entry]
@@ -95,14 +107,14 @@ def removes_without_counting_the_rest() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        state, listing = assess(model, context.now), model.membership.listing
+        state, listing = assess(model, context.now), model.membership.member_list
         busy = model.under_way(OfMembership) or model.record.change is not None
         if not state.serving or busy or listing is None:
             return ACTIONS["plan_membership"](context)
         for member in model.record.members:
-            away = [model.out_of_reach.get(t.id, context.now) for t in member.tasks]
+            away = [model.unreachable_since.get(t.id, context.now) for t in member.tasks]
             late = any(context.now - at >= model.settings.member_timeout for at in away)
-            if member.role is Role.VOTER and late and listing.entry(member.id) is not None:
+            if member.role is Role.VOTER and late and listing.by_id(member.id) is not None:
                 return _removing(context, member, state.agreeing)
         return ACTIONS["plan_membership"](context)
 
@@ -113,7 +125,7 @@ def _removing(context: Context, member: Member, serving: tuple[str, ...]) -> Con
     """With its removal on record and asked for, properly but for the reason."""
     record = context.model.record
     through = next(m for m in record.members if m.name in serving)
-    change = Change(
+    change = MembershipChange(
         kind=ChangeKind.REMOVE, member=member.name, id=member.id, generation=record.generation
     )
     return (
@@ -187,7 +199,7 @@ def _adding_without(overlooked: Callable[[Context], Collection[Member]]) -> Core
     def plan(context: Context) -> Context:
         model, listing, members = (
             context.model,
-            context.model.membership.listing,
+            context.model.membership.member_list,
             overlooked(context),
         )
         full = len(model.record.members) >= model.record.target_size
@@ -195,14 +207,16 @@ def _adding_without(overlooked: Callable[[Context], Collection[Member]]) -> Core
             return ACTIONS["plan_membership"](context)
         ids, view = [m.id for m in members], model.membership
         entries = tuple(x for x in listing.members if x.id not in ids)
-        shorter = evolve(view, listing=evolve(listing, members=entries))
+        shorter = evolve(view, member_list=evolve(listing, members=entries))
         agents = [m.agent_id for m in members]
         offers = {i: h for i, h in model.offers.items() if h.offer.agent_id not in agents}
         done = ACTIONS["plan_membership"](
             context.update(record=_without(context, members), membership=shorter, offers=offers)
         ).update(offers=model.offers)
         if not any(isinstance(x, AddLearner) for x in done.commands):
-            return ACTIONS["plan_membership"](context) if context.now >= view.look_at else context
+            return (
+                ACTIONS["plan_membership"](context) if context.now >= view.next_list_at else context
+            )
         return done.update_record(members=(*model.record.members, done.model.record.members[-1]))
 
     def ask(context: Context) -> Context:
@@ -215,7 +229,7 @@ def _adding_without(overlooked: Callable[[Context], Collection[Member]]) -> Core
 def _dead(context: Context) -> list[Member]:
     """The voters that are known to have ended."""
     model = context.model
-    return [m for m in model.record.members if m.role is Role.VOTER and model.ended(m)]
+    return [m for m in model.record.members if m.role is Role.VOTER and model.has_exited(m)]
 
 
 def _without(context: Context, members: Collection[Member]) -> Record:
@@ -228,15 +242,15 @@ def removes_beside_the_unstarted() -> Cores:
     """A dead voter is removed at once, even while a learner has not started."""
 
     def plan(context: Context) -> Context:
-        joining, listing = learner(context.model.record), context.model.membership.listing
+        joining, listing = learner(context.model.record), context.model.membership.member_list
         if joining is None or listing is None or context.model.record.change is not None:
             return ACTIONS["plan_membership"](context)
         state = assess(context.model, context.now)
         model = context.model
         for member in model.record.members:
-            dead = member.role is Role.VOTER and model.ended(member)
+            dead = member.role is Role.VOTER and model.has_exited(member)
             busy = model.under_way(OfMembership)
-            if dead and state.serving and not busy and listing.entry(member.id):
+            if dead and state.serving and not busy and listing.by_id(member.id):
                 return _removing(context, member, state.agreeing)
         return ACTIONS["plan_membership"](context)
 
@@ -280,8 +294,8 @@ def volumes_end_with_their_tasks() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        ended = [one for one in model.record.members if model.ended(one)]
-        context = leave_volumes(context, ended, disposable=True)
+        ended = [one for one in model.record.members if model.has_exited(one)]
+        context = retire_volumes(context, ended, disposable=True)
         done = ACTIONS["plan_volumes"](context.update(record=_without(context, ended)))
         return ACTIONS["plan_restarts"](done.update_record(members=model.record.members))
 

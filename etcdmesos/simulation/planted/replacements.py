@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.commands import (
     Revive,
 )
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Step
+from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Step
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.tasks import ALIVE, REFUSED
 from etcdmesos.simulation.options import Cores
@@ -58,12 +58,12 @@ def promotes_at_once() -> Cores:
             or joining.step is not Step.JOINING
             or model.record.change is not None
             or model.under_way(OfMembership)
-            or view.listing is None
+            or view.member_list is None
             or not state.serving
         ):
             return ACTIONS["plan_membership"](context)
         through = next(m for m in model.record.members if m.name in state.agreeing)
-        change = Change(
+        change = MembershipChange(
             kind=ChangeKind.PROMOTE,
             member=joining.name,
             id=joining.id,
@@ -81,14 +81,14 @@ def asks_again_without_looking() -> Cores:
     entries."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_outcome"](context)
+        done = ACTIONS["handle_command_result"](context)
         command = getattr(context.event, "command", None)
         if not isinstance(command, AddLearner) or isinstance(context.event, CommandDone):
             return done
-        known = context.model.membership.listing
-        return done.update(membership=evolve(done.model.membership, listing=known))
+        known = context.model.membership.member_list
+        return done.update(membership=evolve(done.model.membership, member_list=known))
 
-    return scheduler_with(actions={"take_outcome": take})
+    return scheduler_with(actions={"handle_command_result": take})
 
 
 @planted("it_ends_well")
@@ -129,12 +129,12 @@ def forgets_the_task_of_the_removed() -> Cores:
     def forgetting(action: str) -> Callable[[Context], Context]:
         def forget(context: Context) -> Context:
             done = ACTIONS[action](context)
-            strays = done.model.strays() if context.model.record.served else ()
+            strays = done.model.stray_tasks() if context.model.record.served else ()
             return done.update(tasks=without(done.model.tasks, *strays))
 
         return forget
 
-    names = ("take_task_update", "plan_membership")
+    names = ("handle_task_updated", "plan_membership")
     return scheduler_with(actions={name: forgetting(name) for name in names})
 
 
@@ -185,7 +185,7 @@ def launches_before_it_is_listed() -> Cores:
         done = ACTIONS["plan_membership"](context)
         asked = [x for x in done.commands if isinstance(x, AddLearner)]
         view = done.model.membership
-        if not asked or view.listing is None:
+        if not asked or view.member_list is None:
             return done
         member = done.model.record.member(asked[0].member)
         assert member is not None
@@ -196,9 +196,9 @@ def launches_before_it_is_listed() -> Cores:
             client_urls=(),
             learner=True,
         )
-        listing = evolve(view.listing, members=(*view.listing.members, hoped))
+        listing = evolve(view.member_list, members=(*view.member_list.members, hoped))
         early = done.update(
-            membership=evolve(view, listing=listing),
+            membership=evolve(view, member_list=listing),
             commands_asked=context.model.commands_asked,
             offers=context.model.offers,
         )
@@ -225,8 +225,8 @@ def reuses_the_name_of_the_removed() -> Cores:
         commands = tuple(
             evolve(x, member=name) if isinstance(x, AddLearner) else x for x in done.commands
         )
-        places = {name if n == old else n: place for n, place in done.model.places.items()}
-        renamed = done.update_record(members=members, change=change).update(places=places)
+        places = {name if n == old else n: place for n, place in done.model.placements.items()}
+        renamed = done.update_record(members=members, change=change).update(placements=places)
         return evolve(renamed, commands=commands)
 
     return planned_by(plan)
@@ -252,7 +252,7 @@ def kills_who_lost_the_quorum() -> Cores:
         done = ACTIONS["plan_kills"](context)
         model = done.model
         for member in model.record.members if model.record.served else ():
-            view = model.view(member.name)
+            view = model.member_view(member.name)
             leaderless = view.latest is not None and not view.latest.leader
             if leaderless and member.step is Step.VOTER and member.tasks:
                 task = member.tasks[-1]
@@ -310,7 +310,7 @@ def does_not_wait_for_the_outcome() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        if model.membership.listing is not None and model.record.change is not None:
+        if model.membership.member_list is not None and model.record.change is not None:
             others = [x for x in model.commands_asked if not isinstance(x.command, OfMembership)]
             context = context.update(commands_asked=tuple(others))
         return ACTIONS["plan_membership"](context)

@@ -148,7 +148,7 @@ def the_clock_survives_a_reconnection() -> Cores:
         watch = context.model.quorum_watch
         return context.update(quorum_watch=watch and evolve(watch, seen_at=context.now))
 
-    return scheduler_with(actions={"stop_watching": stop})
+    return scheduler_with(actions={"reset_quorum_loss_timer": stop})
 
 
 @planted("reseeds_only_when_quorum_is_gone")
@@ -159,7 +159,7 @@ def the_clock_runs_while_nobody_is_in_reach() -> Cores:
     def watch(context: Context) -> Context:
         done = ACTIONS["watch_quorum"](context)
         known = done.model.quorum_watch
-        return done.update(quorum_watch=known and evolve(known, reached_since=known.since))
+        return done.update(quorum_watch=known and evolve(known, reachable_since=known.since))
 
     return scheduler_with(actions={"watch_quorum": watch})
 
@@ -172,7 +172,7 @@ def takes_failed_probes_for_a_lost_quorum() -> Cores:
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         tasks = dict(model.tasks)
         for member in model.record.members:
-            if model.view(member.name).failing_since is None:
+            if model.member_view(member.name).failing_since is None:
                 continue
             for task in member.tasks:
                 if task.id in tasks:
@@ -192,7 +192,7 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
             return {}
         views = {
             name: evolve(view, latest=view.latest and evolve(view.latest, leader=""))
-            for name, view in model.views.items()
+            for name, view in model.member_views.items()
         }
         return {"views": views, "progress": ProgressView()}
 
@@ -359,7 +359,7 @@ def announces_before_it_is_verified() -> Cores:
         reseed = model.record.reseed
         if reseed is None or reseed.stage is not ReseedStage.SEEDING:
             return {}
-        return {"progress": evolve(model.progress, made_by=reseed.seed, made_at=now)}
+        return {"progress": evolve(model.write_probe, committed_via=reseed.seed, committed_at=now)}
 
     return _believing(lie)
 

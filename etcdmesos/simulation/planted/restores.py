@@ -9,14 +9,14 @@ from attrs import evolve
 
 from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.requests.restore import restore_request_blocker
-from etcdmesos.cluster.restore.backup_choice import chosen
+from etcdmesos.cluster.restore.backup_choice import accept_backup
 from etcdmesos.cluster.restore.permission import known_backup
 from etcdmesos.cluster.restore.rollback import stop_members
-from etcdmesos.cluster.restore.starting import begin
+from etcdmesos.cluster.restore.starting import begin_restore
 from etcdmesos.cluster.safety.gate import seed_order
 from etcdmesos.cluster.state.backups import BackupStage
 from etcdmesos.cluster.state.commands import DeleteBackup, PrepareUpload, ReadCatalogue, SendMessage
@@ -68,7 +68,9 @@ def restores_though_members_live() -> Cores:
         ours = isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
         if not ours or not restore_request_blocker(model):
             return ACTIONS["take_restore_asked"](context)
-        return begin(context, Source(), "the operator ordered it", older=False, by_operator=True)
+        return begin_restore(
+            context, Source(), "the operator ordered it", older=False, by_operator=True
+        )
 
     return scheduler_with(actions={"take_restore_asked": act})
 
@@ -79,7 +81,7 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
     The writes since that backup are lost."""
 
     def act(context: Context) -> Context:
-        order, last = context.model.restore_prepared(), context.model.backups.last
+        order, last = context.model.pending_rollback(), context.model.backups.last
         if order is not None and order.point is not None and last is not None:
             return stop_members(context, order.point, last.name)
         return ACTIONS["plan_rollback"](context)
@@ -113,10 +115,10 @@ def restores_what_nobody_read_back() -> Cores:
             return ACTIONS["plan_restore"](context)
         try:
             made = known_backup(model, restore.source)
-        except (NoSuchBackup, Unsound):
+        except (NoSuchBackup, DamagedBackup):
             return ACTIONS["plan_restore"](context)
         assert made is not None
-        return chosen(context, restore, point_of(made))
+        return accept_backup(context, restore, point_of(made))
 
     return scheduler_with(actions={"plan_restore": act})
 
@@ -128,12 +130,14 @@ def takes_the_one_before_unasked() -> Cores:
     def act(context: Context) -> Context:
         restore = context.model.record.restore
         if restore is None:
-            return ACTIONS["take_damaged"](context)
-        done = ACTIONS["take_damaged"](context.update_record(restore=evolve(restore, older=True)))
+            return ACTIONS["handle_backup_damaged"](context)
+        done = ACTIONS["handle_backup_damaged"](
+            context.update_record(restore=evolve(restore, older=True))
+        )
         made = done.model.record.restore
         return done.update_record(restore=made and evolve(made, older=restore.older))
 
-    return scheduler_with(actions={"take_damaged": act})
+    return scheduler_with(actions={"handle_backup_damaged": act})
 
 
 @planted("attempts_to_restore_are_new")
@@ -183,7 +187,7 @@ def does_not_raise_revisions() -> Cores:
         restore = done.model.record.restore
         return done.update_record(restore=restore and evolve(restore, bump=0))
 
-    return _changing("take_checked", change)
+    return _changing("handle_backup_checked", change)
 
 
 @planted("restores_are_told")
@@ -206,7 +210,7 @@ def forgets_who_was_lost() -> Cores:
         given_up = _given_up(done.model.record.restore)
         return done.update_record(members=()) if given_up else done
 
-    return _changing("take_damaged", change)
+    return _changing("handle_backup_damaged", change)
 
 
 @planted("restores_are_wanted", "it_ends_well")
@@ -238,7 +242,9 @@ def backs_up_whoever_came_last() -> Cores:
         if run is None or not any(isinstance(x, PrepareUpload) for x in done.commands):
             return done
         members = [m for m in done.model.record.members if m.tasks]
-        wrong = evolve(run, member=members[-1].name, task_id=members[-1].tasks[-1].id, floor=0)
+        wrong = evolve(
+            run, member=members[-1].name, task_id=members[-1].tasks[-1].id, min_revision=0
+        )
         return done.update(backups=evolve(done.model.backups, run=wrong))
 
     return scheduler_with(actions={"plan_backups": plan})
@@ -255,10 +261,10 @@ def forgets_the_one_under_way() -> Cores:
         silent = (
             run is not None
             and run.stage is BackupStage.SENDING
-            and context.now > run.heard_at + 5.0
+            and context.now > run.last_activity_at + 5.0
         )
         if silent:
-            context = context.update(backups=evolve(view, run=None, asked=True))
+            context = context.update(backups=evolve(view, run=None, requested=True))
         return ACTIONS["plan_backups"](context)
 
     return scheduler_with(actions={"plan_backups": plan})

@@ -117,7 +117,7 @@ def _all_in_new_tasks(_world: World, record: Record) -> bool:
 
 def _defragmented(world: World, _record: Record) -> bool:
     model = world.scheduler.model
-    return model is not None and model.defrag is not None and not model.defrag.under_way
+    return model is not None and model.defrag is not None and not model.defrag.in_progress
 
 
 def _reopened(world: World, record: Record) -> bool:
@@ -135,7 +135,9 @@ OPERATIONS: Mapping[str, Operation] = {
         PLAIN, lambda world: world.operator.replace(0), lambda _, r: r.member("etcd-1") is None
     ),
     "restart": Operation(
-        PLAIN, lambda world: world.operator.restart(0), lambda _, r: r.owner("etcd-1-1") is None
+        PLAIN,
+        lambda world: world.operator.restart(0),
+        lambda _, r: r.member_of_task("etcd-1-1") is None,
     ),
     "grow": Operation(
         PLAIN, lambda world: world.operator.resize(4), lambda _, r: len(r.members) == 4

@@ -203,7 +203,7 @@ class Election:
         self._next = self._clock.call_after(0.0 if self._again else pause, self._wake)
 
     def _look(self) -> Steps[float]:
-        look = self._rules.look()
+        look = self._rules.poll()
         try:
             question = next(look)
             while True:
@@ -217,20 +217,20 @@ class Election:
             pause: float = end.value
             return pause
 
-    def _ask(self, question: rules.Question) -> Steps[Any]:
+    def _ask(self, question: rules.ElectionRequest) -> Steps[Any]:
         match question:
             case rules.ListContenders(seconds=seconds):
                 return (yield Question(Children(self._path), seconds))
             case rules.ReadSession(name=name, seconds=seconds):
                 stat = yield Question(Exists(f"{self._path}/{name}"), seconds)
                 return None if stat is None else stat.owner
-            case rules.ReadHolder(name=name, seconds=seconds):
+            case rules.ReadSchedulerName(name=name, seconds=seconds):
                 try:
                     znode = yield Question(Get(f"{self._path}/{name}"), seconds)
                 except NoNode:
                     return None
                 return znode.data.decode()
-            case rules.Stand():
+            case rules.JoinQueue():
                 own = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
                 yield Question(Transaction((own,)), self._client.answer_seconds)
                 return None

@@ -29,7 +29,7 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.retention import Keep, expired
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
+from etcdmesos.backups.source import DamagedBackup, NoSuchBackup, Source
 from etcdmesos.backups.timelines import never_ended
 from tests.adapters.backups.repository_world import KEYS, Cluster, Scheduler, Site
 
@@ -73,7 +73,7 @@ class Reader:
         try:
             plan = plan_restore(self.view, request)
             list(plan.log.revisions(plan.base.revision, plan.revision))
-        except Unsound as damaged:
+        except DamagedBackup as damaged:
             return self.latest(evolve(request, refused=(*request.refused, damaged.name)))
         return plan
 
@@ -341,7 +341,7 @@ class SharedRepository(RuleBasedStateMachine):
         for at in shown:
             reader.check_time(cluster, at, origin=cluster.origin)
         for at in sorted(times_of(cluster).difference(shown)):
-            with suppress(NoSuchBackup, Unsound):
+            with suppress(NoSuchBackup, DamagedBackup):
                 reader.check_time(cluster, at, origin=cluster.origin)
         lacks_a_key = Reader(self.site, KEYS[:1])
         for at in shown[::-7]:

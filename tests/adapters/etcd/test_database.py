@@ -17,7 +17,7 @@ def write(keys: Keys, texts: dict[bytes, bytes]) -> None:
     """All of `texts`, where no key may be there yet."""
     wanted = [Entry(key=key, value=value) for key, value in texts.items()]
     for first in range(0, len(wanted), 100):
-        batch = [Difference(wanted=one, present=None) for one in wanted[first : first + 100]]
+        batch = [Difference(in_backup=one, in_cluster=None) for one in wanted[first : first + 100]]
         assert keys.put_back(batch) == []
 
 

@@ -15,7 +15,7 @@ from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED, Alarm, FoundMember, V2Api
+from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS, Alarm, FoundMember, V2Api
 from etcdmesos.statemachine.step import CommandDone
 from tests.free_ports import free_port
 from tests.old_etcd import new_ca, old_member, old_tls
@@ -66,7 +66,7 @@ def test_an_external_member_needs_no_json_gateway(
             assert isinstance(outcome(add), CommandDone)
             listed = outcome(c.ListMembers(**at))
             assert isinstance(listed, e.MembersListed)
-            learner = listed.members.at(peer_url)
+            learner = listed.members.by_peer_url(peer_url)
             assert learner is not None
             assert learner.learner
             refused = outcome(c.PromoteLearner(member="new", id=learner.id, **at))
@@ -91,7 +91,7 @@ def test_options_from_the_environment_are_measured(
         one = found(member)
         assert (one.quota, one.v2, one.unmeasured) == (quota, V2Api.EMPTY, "")
         assert one.options["max-request-bytes"] == "5000000"
-        assert one.options["max-txn-ops"] == str(min(operations, MOST_TXN_OPS_MEASURED))
+        assert one.options["max-txn-ops"] == str(min(operations, MAX_MEASURED_TXN_OPS))
         assert member.status().revision == 1
         put = urllib.request.Request(f"{member.client_url}/v2/keys/a?value=b", method="PUT")
         urllib.request.urlopen(put, timeout=PATIENCE).close()

@@ -15,7 +15,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import refuses
+from etcdmesos.etcd.errors import is_auth_or_tls_error
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.end_to_end.json_api import put
@@ -226,7 +226,7 @@ def test_who_refuses_a_certificate_for_its_common_name_is_not_silent() -> None:
     said = b"CommonName of client sending a request against gateway will be ignored and not used"
     with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + said)) as url:
         failed = str(refusal(Gateway(url, PATIENCE).status))
-    assert refuses(failed)
+    assert is_auth_or_tls_error(failed)
     assert "creates one without it" in failed
 
 

@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 
 from etcdmesos.etcd import paging
-from etcdmesos.etcd.paging import Page, after
+from etcdmesos.etcd.paging import Page, prefix_range_end
 
 MIB = 1024 * 1024
 
@@ -21,7 +21,7 @@ def pages(sizes, prefix):
         last = len(keys) if page.end == b"\0" else bisect_left(keys, page.end)
         found = [(key, sizes[key]) for key in keys[first : min(last, first + page.limit)]]
         yield found, last - first
-        page = page.following(found, last - first)
+        page = page.next_page(found, last - first)
 
 
 @pytest.mark.parametrize("prefix", [b"", b"\0", b"a", b"a\xff", b"\xff", b"\xff\xff", b"none"])
@@ -48,4 +48,4 @@ def test_etcd_does_not_count_all_keys_for_every_page():
 
 
 def test_the_end_of_a_prefix():
-    assert [after(one) for one in (b"/a", b"a\xff", b"\xff\xff")] == [b"/b", b"b", b"\0"]
+    assert [prefix_range_end(one) for one in (b"/a", b"a\xff", b"\xff\xff")] == [b"/b", b"b", b"\0"]

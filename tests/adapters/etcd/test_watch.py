@@ -21,7 +21,7 @@ from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.adapters.etcd_files.database import Database
-from etcdmesos.backups.changes import Missed, Revision, Users
+from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.cli import ctl
 from etcdmesos.errors import EtcdMesosError
 from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, etcd_cluster
@@ -274,7 +274,7 @@ def test_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
     before = etcd.put("a")
     etcd.client.delete("a")
     etcd.client.compact(before + 1, physical=True)
-    assert isinstance(failure(etcd.watch(before)), Missed)
+    assert isinstance(failure(etcd.watch(before)), RevisionCompacted)
     assert etcd.taken == []
     etcd.watch(before + 1)
     etcd.wait_for(etcd.put("b"))
@@ -287,7 +287,7 @@ def test_reports_too_long_a_message_as_missed(etcd: Etcd, monkeypatch: pytest.Mo
     following.look()
     etcd.wait_for(small := etcd.put("small"))
     etcd.put("large", "x" * 10_000)
-    assert isinstance(failure(following), Missed)
+    assert isinstance(failure(following), RevisionCompacted)
     assert [one.number for one in etcd.taken] == [small]
 
 
@@ -314,7 +314,7 @@ def test_fails_when_the_member_is_frozen_or_gone(
     assert "no answer within 0.2 s" in str(failure(following))
     etcd.process.kill()
     for one in (following, etcd.watch(1)):
-        assert not isinstance(failure(one), Missed)
+        assert not isinstance(failure(one), RevisionCompacted)
 
 
 def test_fails_when_revisions_stop_arriving(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:

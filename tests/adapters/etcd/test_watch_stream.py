@@ -11,7 +11,7 @@ import pytest
 
 from etcdmesos.adapters.etcd import etcdrpc, watch
 from etcdmesos.adapters.etcd.watch import Watch
-from etcdmesos.backups.changes import Missed, Revision
+from etcdmesos.backups.changes import Revision, RevisionCompacted
 from etcdmesos.errors import EtcdMesosError
 from tests.adapters.etcd.grpc_peer import Answer, framed, serving
 from tests.adapters.etcd.peers import peer
@@ -63,7 +63,7 @@ def test_hands_over_all_revisions_before_a_fault(
     taken, error = outcome(serving(Answer(data=[good[:20], good[20:] + rest], trailers=trailers)))
     assert taken == [5, 6]
     assert said in str(error)
-    assert isinstance(error, Missed) == missed
+    assert isinstance(error, RevisionCompacted) == missed
 
 
 def test_reports_a_server_that_is_not_grpc() -> None:

@@ -25,7 +25,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import CommandDone, Event, UninstallAsked
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.restore import Restore, Restored, RestoreStage
+from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreStage
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import BadUsage
 from tests.admin_stand import HOLDER, TOKEN, TOKENS, Scheduler, scheduler
@@ -111,7 +111,7 @@ def test_a_supervisor_learns_that_a_scheduler_is_stuck() -> None:
 def test_a_file_that_is_restored_may_be_called_anything() -> None:
     """Its name is a few bytes, in Latin-1 for example; everything that tells of it answers."""
     path = b"/srv/caf\xe9.db".decode("utf-8", "surrogateescape")
-    told = Restored(
+    told = CompletedRestore(
         generation=2,
         at=1.0,
         source=path,

@@ -13,8 +13,8 @@ from attrs import evolve
 
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.backups.retention import Keep
-from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.reseed import CompletedReseed
+from etcdmesos.cluster.state.restore import CompletedRestore
 from etcdmesos.cluster.state.settings import BackupSettings
 from tests.adapters.http.test_metrics import START, scraped
 from tests.cluster import backed_up, make
@@ -35,8 +35,8 @@ TOLD: dict[str, Any] = {
     "by_operator": False,
     "past": (),
 }
-RESEEDED = Reseeded(generation=2, proven=False, **TOLD)
-RESTORED = Restored(generation=3, source="latest", taken_at=2.0, **TOLD)
+RESEEDED = CompletedReseed(generation=2, proven=False, **TOLD)
+RESTORED = CompletedRestore(generation=3, source="latest", taken_at=2.0, **TOLD)
 BACKUPS = BackupSettings(
     target="file:///b", tool="t", interval=60.0, keep=Keep.parse("48"), change_log_interval=10.0
 )

@@ -19,7 +19,7 @@ from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.connection import MOST_CONNECTIONS, SAID_SECONDS, Door, Patience
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.certificates.contents import DAY, of_scheduler
+from etcdmesos.certificates.contents import DAY, scheduler_contents
 
 HOST = "127.0.0.1"
 PATIENCE = Patience(request=60.0, stall=60.0)
@@ -38,7 +38,7 @@ def identity(tmp_path_factory) -> Identity:
     (folder / "ca.crt").write_bytes(made.certificate)
     (folder / "ca.key").write_bytes(made.key)
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
-    issued = authority.issue(of_scheduler(places=[HOST], now=now, lifetime=DAY))
+    issued = authority.issue(scheduler_contents(hosts=[HOST], now=now, lifetime=DAY))
     return Identity(authorities=made.certificate, certificate=issued.certificate, key=issued.key)
 
 

@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
-from etcdmesos.mesos.resources import Claim, as_volume, reserved, take_scalar
+from etcdmesos.mesos.resources import Claim, as_reserved, as_volume, take_scalar
 from etcdmesos.mesos.tasks import TaskState
 from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
 from tests.adapters.mesos.test_calls import TASK
@@ -70,7 +70,7 @@ def test_what_is_refused(
     claim = Claim(framework_id=heard(posted, Subscribed).framework_id, cluster="c", member="etcd-1")
     (offer,) = heard(posted, OffersReceived).offers
     cpus, disk = (take_scalar(offer.resources, name, 0.1) for name in ("cpus", "disk"))
-    own = reserved((*cpus, *disk), claim, ROLE, "")
+    own = as_reserved((*cpus, *disk), claim, ROLE, "")
     volume = as_volume(own[-1], claim, "")
     task = evolve(
         TASK, agent_id=offer.agent_id, resources=(own[0], volume), reserve=own, create=(volume,)

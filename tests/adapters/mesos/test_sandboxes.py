@@ -17,7 +17,7 @@ from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import PIECE_BYTES, Piece, Sandboxes
-from etcdmesos.mesos.master_state import last_words
+from etcdmesos.mesos.master_state import summarize_stderr
 from tests.tls_front import tls_front
 
 FETCHED = "I1122 07:38:13.600359  1639 fetcher.cpp:618] Fetched 'http://127.0.0.1:8099/exe.py'\n"
@@ -39,11 +39,11 @@ NOTE = "at=2026-12-22T03:15:19.748Z level=INFO where=etcdmesos.executor msg=note
 )
 def test_last_words_are_those_of_the_program(stderr, words):
     """Not Mesos' own, not twice, and never obeyed by a terminal."""
-    assert last_words(stderr) == words
+    assert summarize_stderr(stderr) == words
 
 
 def test_of_many_last_words_the_end_is_kept():
-    assert re.fullmatch("….{590,}the end", last_words("x" * 10_000 + " the end"))
+    assert re.fullmatch("….{590,}the end", summarize_stderr("x" * 10_000 + " the end"))
 
 
 @contextmanager

@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.events import (
     FrameworkRefused,
     Subscribed,
 )
-from etcdmesos.mesos.master_state import StateReading
+from etcdmesos.mesos.master_state import StateParser
 from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
 from tests.adapters.mesos.scripted_master import (
     FRAMEWORK_ID,
@@ -175,7 +175,7 @@ def test_a_master_with_https_is_recognised(
         assert f"-master=https://{front.address}" in posted.next(Disconnected).reason
         reader = MasterReader(FixedMaster(front.address))
         with pytest.raises(Unreadable, match=f"-master=https://{front.address}"):
-            reader.read(STATE_PATHS, StateReading("any"))
+            reader.read(STATE_PATHS, StateParser("any"))
 
 
 def test_an_untrusted_certificate_names_the_flag(

@@ -15,7 +15,7 @@ from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import keys as backup_keys
-from etcdmesos.backups.keys import Difference, Entry, Kind, Wanted
+from etcdmesos.backups.keys import Difference, Entry, KeyRestoreOptions, Kind
 from etcdmesos.etcd import paging
 from tests.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
 
@@ -45,7 +45,9 @@ def entries(texts, lease=0):
 
 
 def write(keys, texts):
-    assert keys.put_back([Difference(wanted=one, present=None) for one in entries(texts)]) == []
+    assert (
+        keys.put_back([Difference(in_backup=one, in_cluster=None) for one in entries(texts)]) == []
+    )
 
 
 def texts_below(keys, prefix=b"/"):
@@ -61,8 +63,8 @@ def test_what_was_deleted_or_changed_is_there_again(keys):
     now = {**{k: v for k, v in backup.items() if k > "/orders/0250"}, "/orders/0300": "changed"}
     others = {"/orders/new": "newer", "/others": "not asked for"}
     write(keys, {**now, **others})
-    wanted = Wanted(prefix=b"/orders/")
-    dry = put_back(entries(backup), keys, Wanted(prefix=b"/orders/", dry_run=True), told)
+    wanted = KeyRestoreOptions(prefix=b"/orders/")
+    dry = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", dry_run=True), told)
     assert texts_below(keys) == {**now, **others}
     outcome = put_back(entries(backup), keys, wanted, told)
     assert texts_below(keys) == {**backup, **others}
@@ -71,7 +73,7 @@ def test_what_was_deleted_or_changed_is_there_again(keys):
     assert (outcome.same, outcome.newer) == (248, 1)
     again = put_back(entries(backup), keys, wanted, told)
     assert (again.done.total(), again.same) == (0, 500)
-    put_back(entries(backup), keys, Wanted(prefix=b"/orders/", delete_newer=True), told)
+    put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/orders/", delete_newer=True), told)
     assert texts_below(keys) == {**backup, "/others": "not asked for"}
 
 
@@ -90,8 +92,8 @@ def test_what_somebody_writes_meanwhile_stays(keys, cluster, monkeypatch):
         return put_back_first(batch)
 
     monkeypatch.setattr(keys, "put_back", after_somebody)
-    outcome = put_back(entries(backup), keys, Wanted(prefix=b"/"), told)
-    assert outcome.left.first == [b"/001", b"/030"]
+    outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), told)
+    assert outcome.changed_meanwhile.first == [b"/001", b"/030"]
     assert texts_below(keys) == {**backup, "/001": "newest", "/030": "newest"}
 
 
@@ -101,13 +103,13 @@ def test_leases(keys, cluster):
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
     backup = entries({"/dead": "old", "/living": "old"}, lease=7)
-    skipped = put_back(backup, keys, Wanted(prefix=b"/", skip_leased=True), told)
+    skipped = put_back(backup, keys, KeyRestoreOptions(prefix=b"/", skip_leased=True), told)
     assert texts_below(keys) == {"/living": "new"}
     assert skipped.skipped.first == [b"/dead", b"/living"]
-    outcome = put_back(backup, keys, Wanted(prefix=b"/"), told)
+    outcome = put_back(backup, keys, KeyRestoreOptions(prefix=b"/"), told)
     assert outcome.unleased.first == [b"/dead"]
     assert texts_below(keys) == {"/dead": "old", "/living": "new"}
-    put_back(backup, keys, Wanted(prefix=b"/", overwrite_leased=True), told)
+    put_back(backup, keys, KeyRestoreOptions(prefix=b"/", overwrite_leased=True), told)
     assert texts_below(keys) == {"/dead": "old", "/living": "old"}
     found = {one.key: one.lease for one in keys.below(b"/")}
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
@@ -119,7 +121,7 @@ def test_keeps_keys_that_have_a_lease_now(keys, cluster):
     for key in ("/lock", "/owner"):
         etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
     write(keys, {"/newer": "1"})
-    wanted = Wanted(prefix=b"/", delete_newer=True)
+    wanted = KeyRestoreOptions(prefix=b"/", delete_newer=True)
     outcome = put_back(entries({"/owner": "old"}), keys, wanted, told)
     assert texts_below(keys) == {"/lock": "held", "/owner": "held"}
     assert outcome.skipped.first == [b"/lock", b"/owner"]
@@ -134,9 +136,9 @@ def test_keeps_keys_that_gain_a_lease_before_the_write(keys, cluster):
         def lock(_revision, key=key):
             etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
 
-        wanted = Wanted(prefix=key.encode(), exact=True, delete_newer=True)
+        wanted = KeyRestoreOptions(prefix=key.encode(), exact=True, delete_newer=True)
         outcome = put_back(entries(dict.fromkeys(backup, "old")), keys, wanted, told, lock)
-        assert outcome.left.first == [key.encode()]
+        assert outcome.changed_meanwhile.first == [key.encode()]
         assert texts_below(keys)[key] == "held"
 
 
@@ -153,9 +155,9 @@ def test_an_answer_that_is_lost_changes_nothing(keys, monkeypatch):
 
     original = Gateway.call
     monkeypatch.setattr(Gateway, "call", call)
-    outcome = put_back(entries({"/a": "1", "/b": "2"}), keys, Wanted(prefix=b"/"), told)
+    outcome = put_back(entries({"/a": "1", "/b": "2"}), keys, KeyRestoreOptions(prefix=b"/"), told)
     assert lost
-    assert (outcome.done.total(), outcome.left.count) == (2, 0)
+    assert (outcome.done.total(), outcome.changed_meanwhile.count) == (2, 0)
     assert texts_below(keys) == {"/a": "1", "/b": "2"}
 
 
@@ -168,9 +170,13 @@ def test_values_larger_than_pages_and_requests(tmp_path):
         backup = {"/1": "old", "/2": "x" * 12 * mib, "/3": "y" * 7 * mib, "/4": "old"}
         write(keys, {"/3": backup["/3"]})
         write(keys, {"/1": "z" * 7 * mib, "/4": "new"})
-        outcome = put_back(entries(backup), keys, Wanted(prefix=b"/"), told)
+        outcome = put_back(entries(backup), keys, KeyRestoreOptions(prefix=b"/"), told)
         assert outcome.too_large.first == [b"/2"]
-        assert (outcome.same, outcome.done, outcome.left.count) == (1, {Kind.CHANGED: 2}, 0)
+        assert (outcome.same, outcome.done, outcome.changed_meanwhile.count) == (
+            1,
+            {Kind.CHANGED: 2},
+            0,
+        )
         assert texts_below(keys) == {key: backup[key] for key in ("/1", "/3", "/4")}
 
 
@@ -185,12 +191,15 @@ def test_where_etcd_has_users(tmp_path):
         etcdctl(VERSION, url, "user", "add", "shop:secret")
         etcdctl(VERSION, url, "user", "grant-role", "shop", "shop")
         enable_users(VERSION, url, "root:secret")
-        backup, wanted = entries({"/orders/1": "1"}), Wanted(prefix=b"/orders/")
+        backup, wanted = entries({"/orders/1": "1"}), KeyRestoreOptions(prefix=b"/orders/")
         with pytest.raises(GatewayError, match="user name is empty"):
             put_back(backup, Keys([Gateway(url, PATIENCE)]), wanted, told)
         keys = Keys([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
         assert put_back(backup, keys, wanted, told).done.total() == 1
-        backup, wanted = entries({"/app": "1", "/app-2": "2"}), Wanted(prefix=b"/app", exact=True)
+        backup, wanted = (
+            entries({"/app": "1", "/app-2": "2"}),
+            KeyRestoreOptions(prefix=b"/app", exact=True),
+        )
         assert put_back(backup, keys, wanted, told).done.total() == 1
 
 
@@ -203,7 +212,7 @@ def test_reads_keep_answers_small(keys, cluster):
     with relayed(cluster.members[0].client_url) as (url, sizes):
         watched = Keys([Gateway(url, PATIENCE)])
         assert texts_below(watched) == dict.fromkeys(backup, large)
-        stale = [Difference(wanted=one, present=None) for one in entries(backup)]
+        stale = [Difference(in_backup=one, in_cluster=None) for one in entries(backup)]
         assert watched.put_back(stale) == stale
     assert sizes[0] < 2 * len(large)
     assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third

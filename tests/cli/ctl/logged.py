@@ -22,7 +22,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Extent, Revision, Segment
-from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, name_of, origin_of
+from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, make_backup_name, origin_of
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
 from tests.end_to_end.json_api import call
@@ -80,7 +80,7 @@ class History:
     def name(self, revision: int) -> str:
         """Of the backup at that revision."""
         stamp = iso(self.time_of(revision)).replace("-", "").replace(":", "")
-        return name_of(stamp, origin_of(self.framework), self.generation, 1)
+        return make_backup_name(stamp, origin_of(self.framework), self.generation, 1)
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import decode, encode
 from etcdmesos.cli import ctl
-from etcdmesos.cluster.backups.before_changes import FRESH
+from etcdmesos.cluster.backups.before_changes import RECENT_BACKUP_SECONDS
 from etcdmesos.cluster.state.events import CatalogueRead
 from etcdmesos.cluster.status import v1
 from tests.cli.ctl.operating import BACKED_UP, cluster
@@ -80,7 +80,9 @@ def test_the_status_names_the_first_undo_backup_after_repeats():
     assert "undo-4" in texts[-1]
 
 
-@pytest.mark.parametrize(("age", "taken"), [(FRESH - 30, False), (FRESH + 30, True)])
+@pytest.mark.parametrize(
+    ("age", "taken"), [(RECENT_BACKUP_SECONDS - 30, False), (RECENT_BACKUP_SECONDS + 30, True)]
+)
 def test_a_rollout_takes_a_backup_when_help_and_manual_say_so(age, taken, capsys):
     stage = Stage()
     stage.play(f"{OTHER_FLAGS}\nbackup-now\n{TAKE}\ntick {age}\nrollout start")
@@ -88,6 +90,6 @@ def test_a_rollout_takes_a_backup_when_help_and_manual_say_so(age, taken, capsys
     assert any(one.renewal or one.leaving for one in stage.model.record.members) != taken
     with pytest.raises(SystemExit):
         ctl.run(["help", "rollout"], {})
-    promise = f"step requires a backup from the last {FRESH / 60:g} minutes"
+    promise = f"step requires a backup from the last {RECENT_BACKUP_SECONDS / 60:g} minutes"
     for text in (capsys.readouterr().out, (ROOT / "docs" / "guide/operating.md").read_text()):
         assert promise in " ".join(text.split())

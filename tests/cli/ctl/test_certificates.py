@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.certificates.authority import Authority, BadPublicKey, new_key, public_pem
-from etcdmesos.certificates.contents import Contents, of_application
+from etcdmesos.certificates.contents import CertificateContents, client_contents
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
 
@@ -105,7 +105,7 @@ def test_a_wrong_file_is_named(folder, certificate, key, said) -> None:
 def test_nothing_outlives_its_authority(folder) -> None:
     """Members would refuse it all the same."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
-    for_ever = Contents(since=NOW, until=authority.until + 1000)
+    for_ever = CertificateContents(since=NOW, until=authority.until + 1000)
     pem = authority.sign(public_pem(new_key()), for_ever).decode()
     assert ssl.cert_time_to_seconds(_until(pem)) == int(authority.until)
 
@@ -122,14 +122,14 @@ def test_only_public_keys_are_signed(folder) -> None:
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
     for sent in (b"", b"\0", (folder / "ca.crt").read_bytes(), (folder / "ca.key").read_bytes()):
         with pytest.raises(BadPublicKey):
-            authority.sign(sent, Contents(since=NOW, until=NOW + 1))
+            authority.sign(sent, CertificateContents(since=NOW, until=NOW + 1))
 
 
 @pytest.mark.parametrize("name", ["", " ", "a/b", "../x", "a\nb", "x" * 65])
 def test_a_name_that_cannot_be_one_is_refused(name) -> None:
     """It is a file's name, too."""
     with pytest.raises(BadUsage, match=re.escape("is not a valid certificate name")):
-        of_application(name, NOW, 1.0)
+        client_contents(name, NOW, 1.0)
 
 
 def test_a_place_that_is_not_there_leaves_nothing_behind(tmp_path) -> None:

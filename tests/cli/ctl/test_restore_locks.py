@@ -8,7 +8,7 @@ from starlette.routing import Route
 
 from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
-from etcdmesos.backups.leases import describe, leased_changes
+from etcdmesos.backups.leases import describe_leased_changes, leased_changes
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
@@ -39,7 +39,9 @@ def test_the_effect_on_a_key(backup, present, effect, effect_without_leased):
 
 def test_many_events_do_not_hide_a_lock():
     events = [Entry(key=b"event\xff\n%05d" % n, value=b"", lease=1) for n in range(5000)]
-    lines = list(describe(leased_changes([LOCK], [*events, TAKEN], without_leased=False)))
+    lines = list(
+        describe_leased_changes(leased_changes([LOCK], [*events, TAKEN], without_leased=False))
+    )
     assert (lines[1], lines[3], lines[-1]) == ("  k", r"  event\xff\n00000", "  … and 4980 more")
 
 

@@ -9,7 +9,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
-from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step
+from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Role, Step
 from tests.cluster import make
 
 DEAD, HELD, NEITHER = "dead", "held", "neither"
@@ -34,19 +34,21 @@ def changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
     added = make.record(*voters, joining, size=size + 1)
     yield "a learner on its way", added, [names]
     for kind in ChangeKind:
-        change = Change(kind=kind, member=joining.name, id="id-9", generation=1)
+        change = MembershipChange(kind=kind, member=joining.name, id="id-9", generation=1)
         both = [names, names | {joining.name}] if kind is ChangeKind.PROMOTE else [names]
         yield f"{kind.value} the learner", evolve(added, change=change), both
     promoted = evolve(joining, role=Role.VOTER, step=Step.VOTER)
-    seen = evolve(added, change=Change(kind=ChangeKind.PROMOTE, member="etcd-9", generation=1))
+    seen = evolve(
+        added, change=MembershipChange(kind=ChangeKind.PROMOTE, member="etcd-9", generation=1)
+    )
     yield "promoted, as it says itself", seen.with_member(promoted), [names, names | {"etcd-9"}]
     if size > 1:
-        removal = Change(kind=ChangeKind.REMOVE, member="etcd-1", id="id-1", generation=1)
+        removal = MembershipChange(kind=ChangeKind.REMOVE, member="etcd-1", id="id-1", generation=1)
         leaving = plain.with_member(evolve(voters[0], step=Step.REMOVING))
         yield "remove a voter", evolve(leaving, change=removal), [names, names - {"etcd-1"}]
     foreign = evolve(plain, foreign_voters=("77",))
     yield "a voter of somebody else's", foreign, [names | {"member 77"}]
-    ghost = Change(kind=ChangeKind.REMOVE, member="", id="77", generation=1)
+    ghost = MembershipChange(kind=ChangeKind.REMOVE, member="", id="77", generation=1)
     yield "which is removed", evolve(foreign, change=ghost), [names, names | {"member 77"}]
 
 

@@ -23,7 +23,7 @@ def test_what_was_seen_of_the_old_cluster_is_not_written_into_the_new_one() -> N
     model = evolve(
         model,
         record=old,
-        store=StoreLink(doubtful=True),
+        store=StoreLink(epoch_claim_failed=True),
         leadership=evolve(model.leadership, epoch=2),
     )
     step = make.CONTROLLER.step(model, RecordLoaded(record=new), 5.0)

@@ -14,11 +14,11 @@ from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.codec import decode, encode
-from etcdmesos.cluster.state.restore import Restored, RestoreDetails, RestorePoint
+from etcdmesos.cluster.state.restore import CompletedRestore, RestoreDetails, RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
-from etcdmesos.cluster.status.change_log import log_news
-from etcdmesos.cluster.status.restore import of_a_restore
+from etcdmesos.cluster.status.change_log import change_log_changes
+from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.etcd.users import Users
 from etcdmesos.units import iso
 from tests.cluster import backed_up
@@ -107,7 +107,7 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
         name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users"
     )
     point = evolve(point, moment=Moment(revision=9))
-    restored = Restored(
+    restored = CompletedRestore(
         generation=2,
         at=UNTIL,
         source="b",
@@ -121,7 +121,7 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
         member="etcd-4",
         past=(),
     )
-    said = of_a_restore(restored)
+    said = describe_restore(restored)
     assert f"restored to revision 9 as of {iso(TAKEN)}, from b, at an operator's request" in said
     assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
 
@@ -197,5 +197,5 @@ def test_a_clock_step_is_reported() -> None:
     stage = logged()
     before = stage.model
     stage.feed(e.ChangesRead(cluster_id="c1", tail=evolve(before.follower.tail, clock_step=-30.0)))
-    [(text, _)] = log_news(before, stage.model)
+    [(text, _)] = change_log_changes(before, stage.model)
     assert "clock has jumped by -30 s" in text

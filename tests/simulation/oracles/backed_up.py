@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Manifest, name_of, origin_of
+from etcdmesos.backups.manifest import Manifest, make_backup_name, origin_of
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.backups import BackupView
@@ -23,7 +23,7 @@ SERVED = evolve(make.SERVED, highest_revision=1)
 
 
 def name(hour: int = 12, origin: str = OURS) -> str:
-    return name_of(f"20261122T{hour:02}0000Z", origin, 1, 1)
+    return make_backup_name(f"20261122T{hour:02}0000Z", origin, 1, 1)
 
 
 def manifest(hour: int = 12, **changes: Any) -> Manifest:

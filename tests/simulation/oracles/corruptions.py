@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.record import Change, ChangeKind
+from etcdmesos.cluster.state.record import ChangeKind, MembershipChange
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
@@ -37,7 +37,7 @@ def hashed(*values: int) -> f.Stepped:
 
 
 ADDING = make.stored(
-    evolve(make.SERVED, change=Change(kind=ChangeKind.ADD, member="etcd-4", generation=1))
+    evolve(make.SERVED, change=MembershipChange(kind=ChangeKind.ADD, member="etcd-4", generation=1))
 )
 SERVED = make.stored(make.SERVED)
 ALARM = Alarm("id-2", "CORRUPT")

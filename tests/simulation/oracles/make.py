@@ -9,7 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import MesosLink, Model, StoreLink
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Member, Pause, Purpose, Record, RecordedTask, Role
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import Settings
@@ -97,7 +97,7 @@ def model(held: Record = THREE, phase: str = "degraded", **changes: Any) -> Mode
         phase=phase,
         record=held,
         store=StoreLink(loaded=True),
-        mesos=MesosLink(subscribed=True, state=NOWHERE),
+        mesos=MesosLink(subscribed=True, master_state=NOWHERE),
     )
     return evolve(made, **changes)
 
@@ -187,8 +187,8 @@ def launch(held: Record = LAUNCHING, *numbers: int, offer: str = "o1") -> c.Laun
     )
 
 
-def _place(of: Member) -> Place:
-    return Place(
+def _place(of: Member) -> Placement:
+    return Placement(
         offer_ids=("o1",),
         agent_id=of.agent_id,
         hostname=of.hostname,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.mesos.resources import Resource, as_volume, reserved
+from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
 from tests.simulation.oracles.leaderships import obeyed
@@ -13,7 +13,7 @@ from tests.simulation.oracles.leaderships import obeyed
 def volume(number: int) -> Resource:
     """Of a member of `make.THREE`, or of one that has left."""
     claim = make.THREE.claim_of(f"etcd-{number}")
-    (disk,) = reserved([Resource(name="disk", amount=512.0, tags={})], claim, "etcd", "")
+    (disk,) = as_reserved([Resource(name="disk", amount=512.0, tags={})], claim, "etcd", "")
     return as_volume(disk, claim, "")
 
 

@@ -4,8 +4,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.migration import Move, MoveStage, Outside
-from etcdmesos.cluster.state.record import BY_OPERATOR, Change, ChangeKind, Member, Role, Step
+from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage
+from etcdmesos.cluster.state.record import (
+    BY_OPERATOR,
+    ChangeKind,
+    Member,
+    MembershipChange,
+    Role,
+    Step,
+)
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
 from tests.simulation.oracles.reseedings import SEEDING
@@ -14,18 +21,20 @@ from tests.simulation.oracles.reseedings import SEEDING
 def outside(number: int) -> Member:
     member = make.member(number, id=f"id-{number}", tasks=(), agent_id="")
     urls = (f"http://m{number}:2380",)
-    return evolve(member, outside=Outside(peer_urls=urls, client_url=f"http://m{number}:2379"))
+    return evolve(member, outside=ExternalUrls(peer_urls=urls, client_url=f"http://m{number}:2379"))
 
 
 def invited(number: int) -> Member:
     """An external learner that the scheduler has not seen running."""
     learner = make.learner(number, step=Step.LAUNCHING, agent_id="")
-    return evolve(learner, outside=Outside(peer_urls=(f"http://m{number}:2380",)))
+    return evolve(learner, outside=ExternalUrls(peer_urls=(f"http://m{number}:2380",)))
 
 
 def moving(*members: Member, stage: MoveStage = MoveStage.IN) -> f.Stored:
     """A record with these, of which one is replaced."""
-    change = Change(kind=ChangeKind.REMOVE, member="etcd-3", id="id-3", generation=1, planned=True)
+    change = MembershipChange(
+        kind=ChangeKind.REMOVE, member="etcd-3", id="id-3", generation=1, planned=True
+    )
     move = Move(stage=stage, began=1.0)
     return make.stored(evolve(make.SERVED, members=members, move=move, change=change))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.record import Change, ChangeKind, Record
+from etcdmesos.cluster.state.record import ChangeKind, MembershipChange, Record
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation import facts as f
 from etcdmesos.statemachine.step import CommandFailed
@@ -27,7 +27,7 @@ SILENT = make.stepped(CommandFailed(command=PROBE, reason="connection refused"))
 def changing(kind: ChangeKind, number: int, held: Record = make.SERVED) -> f.Stored:
     """A record with this change in flight."""
     identifier = "" if kind is ChangeKind.ADD else f"id-{number}"
-    change = Change(kind=kind, member=f"etcd-{number}", id=identifier, generation=1)
+    change = MembershipChange(kind=kind, member=f"etcd-{number}", id=identifier, generation=1)
     return make.stored(evolve(held, change=change))
 
 

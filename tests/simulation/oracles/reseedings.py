@@ -8,7 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage, SeedSnapshot
 from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
@@ -21,9 +21,9 @@ SERVED = evolve(
 )
 MEASURING = Reseed(generation=2, stage=ReseedStage.MEASURING, began=1.0, why="w")
 HOLDING = evolve(MEASURING, stage=ReseedStage.HOLDING)
-CHOSEN = Chosen(sha256="ab", revision=5, commit_index=8, bump=1000)
+CHOSEN = SeedSnapshot(sha256="ab", revision=5, commit_index=8, bump=1000)
 SEEDING = evolve(MEASURING, stage=ReseedStage.SEEDING, seed="etcd-3", chosen=CHOSEN, proven=True)
-TOLD = Reseeded(
+TOLD = CompletedReseed(
     generation=2,
     at=1.0,
     why="w",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.migration import Move, MoveStage, Outside
+from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from tests.simulation.oracles import make
 
@@ -59,7 +59,7 @@ def test_members_outside_are_replaced_in_the_end() -> None:
 
     def end(stage: MoveStage) -> str:
         first, *others = make.SERVED.members
-        outside = evolve(first, outside=Outside(peer_urls=("http://a:2380",)), tasks=())
+        outside = evolve(first, outside=ExternalUrls(peer_urls=("http://a:2380",)), tasks=())
         move = Move(stage=stage, began=0.0)
         record = evolve(make.SERVED, members=(outside, *others), move=move)
         return make.verdict("it_ends_well", make.settled(model=make.model(record, "healthy")))

@@ -8,7 +8,7 @@ from attrs import evolve, frozen
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.availability import Availability, State
-from etcdmesos.cluster.state.record import Change, ChangeKind, Leftover
+from etcdmesos.cluster.state.record import ChangeKind, Leftover, MembershipChange
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
@@ -107,10 +107,15 @@ CASES = {
         keeps=(make.stored(make.THREE), make.stored(_change := make.record(make.member(1)))),
         breaks=(
             make.stored(
-                evolve(_change, change=Change(kind=ChangeKind.ADD, member="a", generation=1))
+                evolve(
+                    _change, change=MembershipChange(kind=ChangeKind.ADD, member="a", generation=1)
+                )
             ),
             make.stored(
-                evolve(_change, change=Change(kind=ChangeKind.REMOVE, member="b", generation=1))
+                evolve(
+                    _change,
+                    change=MembershipChange(kind=ChangeKind.REMOVE, member="b", generation=1),
+                )
             ),
         ),
         says="remove of b begins during add of a",
@@ -335,15 +340,15 @@ CASES = {
             make.stepped(
                 after=evolve(
                     _well := make.model(make.SERVED),
-                    views={
+                    member_views={
                         m.name: evolve(
-                            _well.view(m.name),
+                            _well.member_view(m.name),
                             latest=SERVING[0].event.health,  # type: ignore[attr-defined]
                             latest_at=10.0,
                         )
                         for m in make.THREE.members
                     },
-                    progress=evolve(_well.progress, made_at=10.0),
+                    write_probe=evolve(_well.write_probe, committed_at=10.0),
                 )
             ),
         ),

@@ -13,8 +13,8 @@ from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
-from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
-from etcdmesos.backups.history import merged, reach
+from etcdmesos.backups.changes import Extent, Revision, RevisionCompacted, Segment, Users
+from etcdmesos.backups.history import last_reachable_revision, merge_extents
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.restorable import key_fault
 from etcdmesos.change_log.model import (
@@ -123,7 +123,7 @@ class Following:
             revision, users = self._watch[1].look()
         except EtcdMesosError as error:
             self.stop_watch()
-            if isinstance(error, Missed):
+            if isinstance(error, RevisionCompacted):
                 return ChangesMissed(cluster_id=cluster_id, tail=tail.state())
             return ReadingFailed(cluster_id=cluster_id, tail=tail.state(), reason=str(error))
         tail.confirm(revision, users, asked_at)
@@ -144,8 +144,8 @@ class Following:
         own, logs = list(log.extents(base.name)), {}
         if previous is not None:
             theirs = log.extents(previous.name)
-            logs[previous.name] = merged(theirs)
-            reached, have = reach(own, base.revision), set(own)
+            logs[previous.name] = merge_extents(theirs)
+            reached, have = last_reachable_revision(own, base.revision), set(own)
             # Segments for other keys are not copied: the follower reads their revisions again.
             same_keys = key_fault(previous, command.public_keys, None) is None
             written = self._written if self._public_keys == command.public_keys else set()
@@ -156,7 +156,7 @@ class Following:
                         own.append(extent)
         self._opened, self._public_keys, self._written = base, command.public_keys, set()
         self._newest = max([base.revision, *(extent.last for extent in own)])
-        logs[base.name] = merged(own)
+        logs[base.name] = merge_extents(own)
         return LogOpened(
             cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)
         )

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, read_each
 from etcdmesos.backups.changes import (
-    LARGEST_BYTES,
+    MAX_SEGMENT_BYTES,
     BadSegment,
     Extent,
     Segment,
@@ -17,8 +17,14 @@ from etcdmesos.backups.changes import (
     encode,
     extent_order,
 )
-from etcdmesos.backups.log import path_of
-from etcdmesos.backups.manifest import LOG, generation_in, origin_in, sequence_of, stem
+from etcdmesos.backups.log import segment_path
+from etcdmesos.backups.manifest import (
+    LOG_SUFFIX,
+    backup_name_of_file,
+    backup_name_order,
+    generation_in,
+    origin_in,
+)
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
@@ -38,7 +44,7 @@ class ChangeLog:
 
     def folders(self) -> set[str]:
         """The backups that have a folder, even if they are gone."""
-        return {stem(folder, LOG) for folder in self._target.folders()} - {""}
+        return {backup_name_of_file(folder, LOG_SUFFIX) for folder in self._target.folders()} - {""}
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
         """The `extents` of each of these backups."""
@@ -46,9 +52,9 @@ class ChangeLog:
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
         """The segments in that backup's folder, oldest first, except those marked as suspect."""
-        files = set(self._target.below(backup + LOG).files())
+        files = set(self._target.below(backup + LOG_SUFFIX).files())
         trusted = (file for file in files if file + SUSPECT not in files)
-        return tuple(sorted(filter(None, map(Extent.of_file, trusted)), key=extent_order))
+        return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))
 
     def with_later(self, backups: Sequence[str]) -> list[str]:
         """These backups of one timeline, and its later folders, whose backups may be gone."""
@@ -58,13 +64,13 @@ class ChangeLog:
             for folder in self.folders()
             if (origin_in(folder), generation_in(folder))
             == (origin_in(first), generation_in(first))
-            and sequence_of(folder) > sequence_of(first)
+            and backup_name_order(folder) > backup_name_order(first)
         }
-        return [*backups, *sorted(later.difference(backups), key=sequence_of)]
+        return [*backups, *sorted(later.difference(backups), key=backup_name_order)]
 
     def mark(self, backup: str, suspect: SuspectLog) -> None:
         """Mark the oldest segment first, so that no restore gets past it."""
-        folder = self._target.below(backup + LOG)
+        folder = self._target.below(backup + LOG_SUFFIX)
         for extent in self.extents(backup):
             if suspect.covers(suspect.cluster_id, extent):
                 folder.write(extent.file + SUSPECT, b"\n")
@@ -82,7 +88,7 @@ class ChangeLog:
 
     def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
         """Raises BadSegment and NoKey, too."""
-        name = path_of(folder, extent)
+        name = segment_path(folder, extent)
         try:
             stored = self._content(folder, extent)
             content = b"".join(age.plaintext(iter([stored]), self._keys, name))
@@ -95,12 +101,12 @@ class ChangeLog:
     def write_hash(self, backup: str, agreed: DataHash) -> None:
         """Store a hash that a majority reported after that backup.  The file's name says it all."""
         file = f"{agreed.revision}-{agreed.compact_revision}-{agreed.value}.hash"
-        self._target.below(backup + LOG).write(file, b"\n")
+        self._target.below(backup + LOG_SUFFIX).write(file, b"\n")
 
     def newest_hash(self, backup: str, revision: int) -> DataHash | None:
         """The newest stored hash that a snapshot of `revision` can be compared with.  etcd hashes
         its compacted revision only while that is also its newest."""
-        names = filter(None, map(_HASH.fullmatch, self._target.below(backup + LOG).files()))
+        names = filter(None, map(_HASH.fullmatch, self._target.below(backup + LOG_SUFFIX).files()))
         usable = (
             DataHash(revision=hashed, compact_revision=compacted, value=value)
             for hashed, compacted, value in (map(int, name.groups()) for name in names)
@@ -110,22 +116,24 @@ class ChangeLog:
 
     def delete(self, backup: str) -> None:
         """Remove all segments of that backup."""
-        self._target.delete_folder(backup + LOG)
+        self._target.delete_folder(backup + LOG_SUFFIX)
 
     def _put(self, backup: str, extent: Extent, content: bytes) -> None:
         """A segment counts as soon as it is listed, so one that is not verified is deleted."""
-        folder = self._target.below(backup + LOG)
+        folder = self._target.below(backup + LOG_SUFFIX)
         folder.write(extent.file, content)
         if self._content(backup, extent) != content:
             with contextlib.suppress(TargetFailed):
                 folder.delete(extent.file)
-            raise TargetFailed(f"{path_of(backup, extent)} was damaged during the upload")
+            raise TargetFailed(f"{segment_path(backup, extent)} was damaged during the upload")
 
     def _content(self, backup: str, extent: Extent) -> bytes:
         content = bytearray()
-        with self._target.below(backup + LOG).read(extent.file, seconds=READ_SECONDS) as blocks:
+        with self._target.below(backup + LOG_SUFFIX).read(
+            extent.file, seconds=READ_SECONDS
+        ) as blocks:
             for block in blocks:
                 content += block
-                if len(content) > LARGEST_BYTES:
+                if len(content) > MAX_SEGMENT_BYTES:
                     break
         return bytes(content)

@@ -13,7 +13,15 @@ from collections.abc import Sequence
 
 from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
-from etcdmesos.backups.changes import ClockStep, Extent, Revision, Segment, Ttl, Users, by_revision
+from etcdmesos.backups.changes import (
+    ClockStep,
+    Extent,
+    Revision,
+    Segment,
+    Ttl,
+    Users,
+    ttls_by_revision,
+)
 from etcdmesos.change_log.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
@@ -74,7 +82,7 @@ class Tail:
     def _add_ttls(self, ttls: Sequence[Ttl]) -> None:
         with self._lock:
             self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
-            for number, seconds in by_revision(ttls).items():
+            for number, seconds in ttls_by_revision(ttls).items():
                 if (index := number - self._after - 1) >= 0:
                     self._revisions[index] = self._revisions[index].with_ttls(seconds)
 

@@ -46,7 +46,7 @@ from etcdmesos.adapters.backups.targets.refusals import (
     webhdfs_error,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
-from etcdmesos.mesos.json_text import JsonPieces
+from etcdmesos.mesos.json_text import JsonStreamParser
 from etcdmesos.protocol.orders import Means, UploadTarget
 
 log = logging.getLogger(__name__)
@@ -142,7 +142,7 @@ class WebHdfsTarget:
             if answer.status == 404:
                 return _none_if_new(answer)
             # As it comes: HDFS is used to folders of many thousands.
-            pieces = JsonPieces(
+            pieces = JsonStreamParser(
                 opened=lambda path, _: opened.add(path),
                 piece=take,
                 depths={"FileStatuses": 3},
