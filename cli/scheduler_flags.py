@@ -69,8 +69,9 @@ FLAGS = (
         _flag("single-instance-per-slave", f.boolean, "run at most one member on an agent"),
         _flag("constraints", syntax.constraints, "which agents may run members, in Marathon's "
               "syntax: hostname:LIKE:node-.*,@zone:GROUP_BY:3", repeatable=True, one_variable=True),
-        _flag("container-image", validate_image_name, "Docker image to run members in, using the Mesos "
-              "containerizer; it must contain sh and tar, but does not need etcd", unset="none"),
+        _flag("container-image", validate_image_name, "Docker image to run members in, using the "
+              "Mesos containerizer; it must contain sh and tar, but does not need etcd",
+              unset="none"),
         _flag("sandbox-cpu-limit", f.number, "CPUs per member"),
         _flag("sandbox-mem-limit", f.mebibytes, "memory per member, in MiB or with a unit (2GB)"),
         _flag("sandbox-disk-limit", f.mebibytes, "disk space per member, in MiB or with a unit "

@@ -375,7 +375,8 @@ def not_covered_error(
     truncated = any(len(log.backups) > MAX_BACKUPS_SHOWN for log in logs)
     hint = "; `backup list` also shows the older part" if truncated else ""
     return NoSuchBackup(
-        f"{moment} cannot be restored: {history.describe_windows(windows)}{hint}{moment.unix_time_hint}"
+        f"{moment} cannot be restored: {history.describe_windows(windows)}"
+        f"{hint}{moment.unix_time_hint}"
     )
 
 

@@ -56,7 +56,8 @@ def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> F
         extents, base, stored
     ):
         return None
-    where = f"after revision {last_reachable_revision(extents, base.revision)} in the change log of {base.name}"
+    last_revision = last_reachable_revision(extents, base.revision)
+    where = f"after revision {last_revision} in the change log of {base.name}"
     return Fault(f"a segment is missing or damaged {where}")
 
 

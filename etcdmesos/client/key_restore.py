@@ -135,8 +135,8 @@ class KeyRestorePlan:
         progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
         if wanted.exact and not progress.seen:
             raise KeyRestoreFailed(
-                f"{key_text(wanted.prefix)} is in neither the backup nor the cluster: check the key, "
-                "or choose another moment with -at"
+                f"{key_text(wanted.prefix)} is in neither the backup nor the cluster: check the "
+                "key, or choose another moment with -at"
             )
         changes = key_changes(progress)
         return RestoredKeys(

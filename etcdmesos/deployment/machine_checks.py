@@ -51,8 +51,8 @@ def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
             f"install it next to {programs.etcd}",
         )
     return (
-        f"{programs.etcd} ({format_version(programs.etcd_version)}) runs with the members' options; "
-        f"{programs.restorer_name} and the executor are installed"
+        f"{programs.etcd} ({format_version(programs.etcd_version)}) runs with the members' "
+        f"options; {programs.restorer_name} and the executor are installed"
     )
 
 

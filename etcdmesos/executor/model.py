@@ -68,7 +68,7 @@ class Task:
 
 @frozen(kw_only=True, slots=False)
 class Etcd:
-    """The etcd process and its last reported status.  It has no slots, which `with_fields` needs."""
+    """The etcd process and its last reported status.  `with_fields` requires slots=False."""
 
     process: Process = Process.NONE
     run: int = 0

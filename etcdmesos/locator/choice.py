@@ -177,8 +177,8 @@ def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberL
 def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: str) -> Cluster:
     """Return the current cluster from the members' `answers`.  Raises NotFound.
 
-    `current_id` is the ID of the current cluster: the one that the scheduler last announced, or else
-    the first one that was found.  If it is "", any cluster that responds is accepted, unless
+    `current_id` is the ID of the current cluster: the one that the scheduler last announced, or
+    else the first one that was found.  If it is "", any cluster that responds is accepted, unless
     several do.  After a reseed the old members may still run somewhere, and only the scheduler can
     tell which cluster is current.
 

@@ -26,7 +26,7 @@ def loads(data: bytes) -> Any:
 
 
 def may_have_surrogates(text: str) -> bool:
-    """Return whether the parsed JSON `text` may need `replace_surrogates`, which is much slower than this."""
+    """Return whether the parsed JSON `text` may need `replace_surrogates`, which is slow."""
     return "\\u" in text or not text.isascii()
 
 

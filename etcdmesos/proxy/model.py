@@ -190,7 +190,7 @@ class Model(Stateful):
     lookup_failure: str = "looking for the cluster"
     """One sentence on why the cluster is not found, or "" if the last lookup succeeded."""
     earlier_lookup_failures: frozenset[str] = frozenset()
-    """The earlier values of `lookup_failure` since the cluster was last found, so that each is logged once."""
+    """The other failures since the cluster was last found, so that each is logged only once."""
     advice: Advice = field(factory=Advice)
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""

@@ -133,7 +133,8 @@ def restore(recorded: Restore) -> str:
 def _order(message: c.SendMessage) -> str:
     order = decode(message.data)
     if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
-        return f"order {order.epoch} {command_type_name(type(order))} {order.task_id}@{message.agent_id}"
+        name = command_type_name(type(order))
+        return f"order {order.epoch} {name} {order.task_id}@{message.agent_id}"
     if isinstance(order, Discard):
         before = f" before {order.before}" if order.before else ""
         return f"order {order.epoch} discard{before} {order.task_id}@{message.agent_id}"

@@ -45,7 +45,7 @@ def find_unended_timelines(context: Context) -> Context:
 
 def handle_endings_read(context: Context) -> Context:
     """Remember which earlier frameworks were uninstalled or forgotten, as the record store says."""
-    return _update_endings(context, noted=event_of(context, e.EndingsRead).origins)
+    return _update_endings(context, ended_origins=event_of(context, e.EndingsRead).origins)
 
 
 def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Context:
@@ -54,7 +54,9 @@ def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Conte
     if not isinstance(context.event, e.CommandDone):
         return context
     context = context.update(backups=evolve(context.model.backups, next_list_at=context.now))
-    return _update_endings(context, marked=context.model.endings.marked_origins | {command.origin})
+    return _update_endings(
+        context, marked_origins=context.model.endings.marked_origins | {command.origin}
+    )
 
 
 def look_for_timelines(context: Context) -> Context:

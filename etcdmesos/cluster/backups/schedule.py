@@ -288,7 +288,8 @@ def _finish_sending(
     if report.revision < run.min_revision:
         return fail_backup(
             context,
-            f"{run.member} is behind: it has revision {report.revision}, and {run.min_revision} is needed",
+            f"{run.member} is behind: it has revision {report.revision}, "
+            f"and {run.min_revision} is needed",
         )
     manifest = manifest_of(model, member, run, settings)
     ends_at = context.now + settings.timeout_for_size(report.size)

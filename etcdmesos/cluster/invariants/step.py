@@ -1,4 +1,4 @@
-"""`check_invariants` tests the invariants that a single step can break, before its commands are sent.
+"""Checks the invariants that a single step can break, before its commands are sent.
 
 This file has the checks for kills, launches, volumes, membership changes and counters.
 """

@@ -157,7 +157,7 @@ def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
 
 
 def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
-    """Acknowledge a status update, or leave that to `handle_record_loaded` if it cannot be saved now.
+    """Acknowledge a status update, or defer that until the record is loaded again.
 
     Mesos resends an update until it is acknowledged, so the next scheduler cannot miss it.
     """

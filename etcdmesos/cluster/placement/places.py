@@ -1,4 +1,4 @@
-"""This module turns offers into placements (`Placement`), each with an agent and a member's resources.
+"""Turns offers into placements, each with an agent and a member's resources.
 
 It runs at every step while offers are held, mostly to find that they are not enough yet.  So an
 agent's capacity is computed from sums alone, and resources are taken out of offers only after an

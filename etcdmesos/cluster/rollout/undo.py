@@ -1,7 +1,8 @@
 """This module undoes a rollout: members get the launch config that most of them had before it.
 
-During an undo, `Model.settings` holds the former settings for every launch, and `Model.flag_settings` holds
-the scheduler's own.  The members are then chosen and updated as in any other rollout.
+During an undo, `Model.settings` holds the former settings for every launch, and
+`Model.flag_settings` holds the scheduler's own.  The members are then chosen and updated as in any
+other rollout.
 
 The former settings stay in force after the undo, and also after a rollout that stopped by itself.
 Otherwise the next new member would fail because of the same flags.  They apply until another

@@ -1,7 +1,7 @@
 """The state of a reseed, which starts a new cluster from one surviving member: the seed.
 
-The record stores the current attempt (`Reseed`) and the successful ones (`CompletedReseed`), with Unix
-times.  `Continuation`, `LogSearch` and `UnreadBackup` are kept only in memory.
+The record stores the current attempt (`Reseed`) and the successful ones (`CompletedReseed`), with
+Unix times.  `Continuation`, `LogSearch` and `UnreadBackup` are kept only in memory.
 """
 
 from __future__ import annotations

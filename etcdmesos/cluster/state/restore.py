@@ -1,7 +1,7 @@
 """The state of a restore, which starts a new cluster from a backup.
 
-The record stores the current or abandoned restore (`Restore`) and the successful ones (`CompletedRestore`),
-with Unix times.  `Rollback` and `RestoreView` are kept only in memory.
+The record stores the current or abandoned restore (`Restore`) and the successful ones
+(`CompletedRestore`), with Unix times.  `Rollback` and `RestoreView` are kept only in memory.
 """
 
 from __future__ import annotations

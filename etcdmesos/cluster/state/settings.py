@@ -58,7 +58,7 @@ class BackupSettings:
     idle: float = 30.0
     """How long a transfer may stall."""
     limit: float = 900.0
-    """The timeout of a backup (Druid uses 15 minutes).  `timeout_for_size` adds time for its size."""
+    """The timeout of a backup (Druid uses 15 minutes).  `timeout_for_size` adds to it."""
     slowest: float = MIN_TRANSFER_BYTES_PER_SECOND
     """The lowest expected transfer rate, in bytes per second."""
     look_again: float = 3600.0

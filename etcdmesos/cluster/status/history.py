@@ -163,7 +163,8 @@ def _phase_history(before: Model, after: Model, now: float) -> Iterator[HistoryE
         return
     phase_reasons = reasons(after, now)
     availability = after.availability
-    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or join_reasons(phase_reasons)}"
+    explanation = planned_work(after, now) or join_reasons(phase_reasons)
+    text = f"{before.phase} -> {after.phase}: {explanation}"
     about: dict[str, str | bool] = {"phase": after.phase}
     if availability.commits or availability.state is not State.UNKNOWN:
         about["serving"] = availability.commits

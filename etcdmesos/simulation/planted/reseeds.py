@@ -194,7 +194,7 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
             name: evolve(view, latest=view.latest and evolve(view.latest, leader=""))
             for name, view in model.member_views.items()
         }
-        return {"views": views, "progress": ProgressView()}
+        return {"member_views": views, "write_probe": ProgressView()}
 
     return _believing(lie)
 
@@ -359,7 +359,9 @@ def announces_before_it_is_verified() -> Cores:
         reseed = model.record.reseed
         if reseed is None or reseed.stage is not ReseedStage.SEEDING:
             return {}
-        return {"progress": evolve(model.write_probe, committed_via=reseed.seed, committed_at=now)}
+        return {
+            "write_probe": evolve(model.write_probe, committed_via=reseed.seed, committed_at=now)
+        }
 
     return _believing(lie)
 
