@@ -77,7 +77,7 @@ class Plan:
 def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     """Choose the backup and the revision that `request` means.
 
-    Raises NoSuchBackup if there is no such backup or the request is ambiguous, and Unsound if the
+    Raises NoSuchBackup if there is no such backup or the request is ambiguous, and DamagedBackup if the
     backup or its log is known to be damaged.
     """
     name = request.source.name
@@ -132,7 +132,7 @@ def _candidate_origins(repository: RepositoryView, request: Request) -> list[str
 
 
 def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
-    """Return the manifest of the backup `name`.  Raises Unsound or NoSuchBackup."""
+    """Return the manifest of the backup `name`.  Raises DamagedBackup or NoSuchBackup."""
     if name in repository.catalogue.broken:
         raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     for backup in repository.catalogue.backups:
@@ -144,7 +144,7 @@ def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
 def _newest_backup(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
     """Return the backup that `latest` means.  Raises NoSuchBackup if there is none.
 
-    Raises Unsound if that backup failed its drill, or if a damaged one may be newer.  A damaged
+    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.  A damaged
     backup is skipped only if it is in `request.refused`, or writes would be lost unnoticed.
     """
     origin = latest_origin(repository, request)

@@ -142,7 +142,7 @@ class DamagedBackup(EtcdMesosError):
 BROKEN_BACKUP_REASON = (
     "is damaged: its manifest is unreadable or from another cluster, or its snapshot is missing"
 )
-"""The reason of Unsound for a backup in `Catalogue.broken`."""
+"""The reason of DamagedBackup for a backup in `Catalogue.broken`."""
 
 
 def names_from_addresses(refused: Iterable[str]) -> tuple[str, ...]:

@@ -77,7 +77,7 @@ class Folder:
     """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
 
     def plan(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Plan:
-        """Plan the restore of `source`.  Raises NoSuchBackup and Unsound.
+        """Plan the restore of `source`.  Raises NoSuchBackup and DamagedBackup.
 
         Without a moment or `snapshot_alone`, the newest backup is extended to the end of the log.
         """

@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 """One message holds a revision, or up to 1,000 of a backlog.  This is enough for a delete of a
-million keys of 50 bytes.  A longer message raises Missed."""
+million keys of 50 bytes.  A longer message raises RevisionCompacted."""
 LOOK_SECONDS = 3.0
 STALL_SECONDS = 15.0
 """How long the stream may be silent while the member has newer revisions."""
@@ -87,7 +87,7 @@ class Watch:
     def look(self) -> tuple[int, Users]:
         """The member's present revision and users, within about LOOK_SECONDS.  Needs no quorum.
 
-        Raises Missed if the next revision cannot be had, and another EtcdMesosError if the stream
+        Raises RevisionCompacted if the next revision cannot be had, and another EtcdMesosError if the stream
         or the member has failed.  The watch is of no use after either.
         """
         deadline = Deadline.of(LOOK_SECONDS)

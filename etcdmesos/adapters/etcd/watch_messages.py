@@ -34,7 +34,7 @@ class Answers:
         """etcd writes fields in the order of their numbers."""
 
     def revisions(self, message: bytes) -> list[Received]:
-        """Raises Missed, GatewayError and StreamFailed."""
+        """Raises RevisionCompacted, GatewayError and StreamFailed."""
         answer = Message(message)
         if not answer.text(_HEADER).startswith(self._header_start):
             raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)

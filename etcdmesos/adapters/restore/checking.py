@@ -67,7 +67,7 @@ def _sound(
     built: Builder | None,
     recent: Segment | None,
 ) -> RestorePoint:
-    """Raises Unsound, NoSuchBackup and TargetFailed."""
+    """Raises DamagedBackup, NoSuchBackup and TargetFailed."""
     catalogue = repository.catalogue(command.expected)
     view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request

@@ -75,7 +75,7 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
     """The backup that `path` means in a repository.  None: no backup is meant, or it has no
     manifest.
 
-    Raises NoSuchBackup and Unsound for `latest` alone, and TargetFailed.
+    Raises NoSuchBackup and DamagedBackup for `latest` alone, and TargetFailed.
     """
     source = source_at(path)
     if source is None:

@@ -77,7 +77,7 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
     """Return the backup that `source` names, according to the last listing of the backup target.
 
     The result is None if the backup is stored elsewhere, or if the change logs of several
-    installations must be compared to find it.  Raises NoSuchBackup and Unsound.
+    installations must be compared to find it.  Raises NoSuchBackup and DamagedBackup.
     """
     if source.path or source.folder:
         return None

@@ -7,7 +7,7 @@ from typing import Self
 from attrs import evolve, frozen
 
 MAX_TERM_RISES = 3
-"""More new terms than this within WINDOW count as flapping."""
+"""More new terms than this within the window count as flapping."""
 
 
 FLAPPING_WINDOW_SECONDS = 900.0
@@ -20,7 +20,7 @@ class TermHistory:
 
     highest: int = 0
     rises: tuple[float, ...] = ()
-    """The times of the last RISES + 1 new terms."""
+    """The times of the last MAX_TERM_RISES + 1 new terms."""
 
     def with_term(self, term: int, now: float) -> Self:
         """Return the history after a member reported the raft term `term` at `now`."""
@@ -37,5 +37,5 @@ class TermHistory:
         return evolve(self, rises=())
 
     def is_flapping(self, now: float) -> bool:
-        """Return whether the term rose by more than RISES within the last WINDOW seconds."""
+        """Return whether the term rose too often within the last FLAPPING_WINDOW_SECONDS."""
         return len(self.rises) > MAX_TERM_RISES and now - self.rises[0] <= FLAPPING_WINDOW_SECONDS

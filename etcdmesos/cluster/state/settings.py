@@ -238,7 +238,7 @@ class Settings:
     adopt: tuple[str, ...] = ()
     """The client URLs of a running external cluster to adopt; empty for a new cluster."""
     adopt_accept: tuple[str, ...] = ()
-    """The adoption blockers that the operator accepts, from `migration.losses.ACCEPTABLE`."""
+    """The adoption blockers that the operator accepts, from `ADOPT_ACCEPT_VALUES`."""
     start_empty: tuple[str, ...] = ()
     """The newest backup of each earlier cluster whose data the operator has chosen to abandon."""
     run_mode: RunMode = RunMode.RUN

@@ -80,7 +80,7 @@ class Watch:
         return EtcdMesosError("etcdserver: user name is empty") if refused else None
 
     def look(self) -> tuple[int, Users]:
-        """The member's revision and users.  Raises Missed and other EtcdMesosErrors."""
+        """The member's revision and users.  Raises RevisionCompacted and other EtcdMesosErrors."""
         process = self._connected()
         if process is None:
             assert self._ended is not None

@@ -37,7 +37,7 @@ class Watching(Protocol):
     """A watch on all keys of one member, as in `adapters/etcd/watch.py`."""
 
     def look(self) -> tuple[int, Users]:
-        """The member's revision and users.  Raises Missed and other EtcdMesosErrors."""
+        """The member's revision and users.  Raises RevisionCompacted and other EtcdMesosErrors."""
         ...
 
     def close(self) -> None:
