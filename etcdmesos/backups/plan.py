@@ -77,8 +77,8 @@ class Plan:
 def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     """Choose the backup and the revision that `request` means.
 
-    Raises NoSuchBackup if there is no such backup or the request is ambiguous, and DamagedBackup if the
-    backup or its log is known to be damaged.
+    Raises NoSuchBackup if there is no such backup or the request is ambiguous, and DamagedBackup if
+    the backup or its log is known to be damaged.
     """
     name = request.source.name
     moment = request.source.at
@@ -144,8 +144,8 @@ def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
 def _newest_backup(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
     """Return the backup that `latest` means.  Raises NoSuchBackup if there is none.
 
-    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.  A damaged
-    backup is skipped only if it is in `request.refused`, or writes would be lost unnoticed.
+    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.  A
+    damaged backup is skipped only if it is in `request.refused`, or writes would be lost unnoticed.
     """
     origin = latest_origin(repository, request)
     base = _newest_of_installation(repository, request, origin, with_log)

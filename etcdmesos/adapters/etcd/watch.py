@@ -87,8 +87,8 @@ class Watch:
     def look(self) -> tuple[int, Users]:
         """The member's present revision and users, within about LOOK_SECONDS.  Needs no quorum.
 
-        Raises RevisionCompacted if the next revision cannot be had, and another EtcdMesosError if the stream
-        or the member has failed.  The watch is of no use after either.
+        Raises RevisionCompacted if the next revision cannot be had, and another EtcdMesosError if
+        the stream or the member has failed.  The watch is of no use after either.
         """
         deadline = Deadline.of(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
