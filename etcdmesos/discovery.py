@@ -110,9 +110,11 @@ class Discovery:
         server_name = members_name(wanted.framework_name)
         mesos_identity = _tls_identity(mesos_ca_file, mesos_cert_file, mesos_key_file)
         zookeeper_files = (zk_ca_file, zk_cert_file, zk_key_file)
-        zookeeper_tls = ZooKeeperTls(*zookeeper_files) if _tls_identity(*zookeeper_files) else None
+        zookeeper_uses_tls = _tls_identity(*zookeeper_files) is not None  # also checks the files
+        zookeeper_tls = ZooKeeperTls(*zookeeper_files) if zookeeper_uses_tls else None
         tls_identity = _tls_identity(ca_file, cert_file, key_file, server_name)
-        # This comes last, because a later error would leak its ZooKeeper session.
+        # `_master_detector` may open a ZooKeeper session, so it comes after all checks.  If
+        # one of them raised later, the caller would have no object with which to close it.
         self._finder = ClusterFinder(
             wanted,
             self._master_detector(master, secure=mesos_identity is not None, tls=zookeeper_tls),
@@ -135,7 +137,11 @@ class Discovery:
         return self._zookeeper
 
     def _find(self) -> Cluster:
-        """Look up the cluster once.  Raises NotFound, naming arguments instead of proxy flags."""
+        """Look up the cluster once.  Raises NotFound.
+
+        The proxy uses the same finder, whose messages advise the user to set the proxy's flags.
+        They are reworded here to name the arguments of `Discovery` instead.
+        """
         try:
             return self._finder.find()
         except NotFound as error:
@@ -248,14 +254,14 @@ def _list_members_over_grpc(url: str, seconds: float, tls_identity: IdentityProv
 
 
 def _tls_identity(
-    authority: str, certificate: str, key: str, server_name: str = ""
+    ca_file: str, cert_file: str, key_file: str, server_name: str = ""
 ) -> IdentityProvider | None:
     """Return the TLS identity in these files, or None if no file is set.  Raises BadUsage."""
-    if not authority:
-        if certificate or key:
-            raise BadUsage(f"{certificate or key}: the CA certificate is also required")
+    if not ca_file:
+        if cert_file or key_file:
+            raise BadUsage(f"{cert_file or key_file}: the CA certificate is also required")
         return None
-    return of_files(authority, certificate, key, server_name)
+    return of_files(ca_file, cert_file, key_file, server_name)
 
 
 def __getattr__(name: str) -> Any:

@@ -26,12 +26,13 @@ from etcdmesos import released_names
 def install() -> None:
     """Install the import hook that resolves old names."""
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
-        # First, or a moved package would load its modules a second time under their old names.
+        # Our finder must come first.  Python's own finders would load the modules of a moved
+        # package a second time, under their old names.
         sys.meta_path.insert(0, _Finder())
 
 
 def current_path(module: str) -> str:
-    """Return the current import path of `module`."""
+    """Return the import path that `module` has now, after all moves of it and its packages."""
     parts = module.split(".")
     for count in range(len(parts), 0, -1):
         moved = released_names.MODULES.get(".".join(parts[:count]))
@@ -62,6 +63,7 @@ class _Finder:
             return importlib.machinery.ModuleSpec(name, _Moved(name, new))  # type: ignore[arg-type]
         if name not in self._with_old_names:
             return None
+        # Let the other finders locate the module, and wrap its loader to add the old names.
         for finder in sys.meta_path:
             if finder is not self and (spec := finder.find_spec(name, path, target)) is not None:
                 if spec.loader is not None:
@@ -82,11 +84,15 @@ class _Moved:
         self._spec: importlib.machinery.ModuleSpec | None = None
 
     def create_module(self, _: importlib.machinery.ModuleSpec) -> ModuleType:
+        """Warn about the old path, and return the module at the new path."""
         _warn(self._old, self._new)
         if not _Moved.used:
+            # The program was written for an old release, so it may use old argument names, too.
+            # Wrap the modules that are loaded already.  `_WithOldNames` wraps the later ones.
             _Moved.used = True
             for name, loaded in tuple(sys.modules.items()):
-                if name == loaded.__name__ and name.startswith("etcdmesos."):
+                is_alias = name != loaded.__name__
+                if not is_alias and name.startswith("etcdmesos."):
                     add_old_arguments(loaded)
         module = importlib.import_module(self._new)
         self._spec = module.__spec__
@@ -106,9 +112,10 @@ class _WithOldNames:
         return getattr(self._loader, name)
 
     def exec_module(self, module: ModuleType) -> None:
+        """Run the module's code, and then add its old names."""
         self._loader.exec_module(module)
         add_old_names(module)
-        if _Moved.used:
+        if _Moved.used:  # only a program that imports by old paths can use old argument names
             add_old_arguments(module)
 
     # Tracebacks omit the frames of Python's import machinery, which they recognize by this name.
@@ -118,42 +125,44 @@ class _WithOldNames:
 
 
 def add_old_names(module: ModuleType) -> None:
-    """Add the old names of `module`, and of its classes' members."""
-    here = module.__name__
-    if names := released_names.NAMES.get(here):
-        module.__getattr__ = _alias_getter(here, names)  # type: ignore[method-assign]
-    for place, cls in _classes(module, released_names.MEMBERS):
-        for old, new in released_names.MEMBERS[place].items():
-            setattr(cls, old, _Member(f"{place}.{old}", new))
-    for place, cls in _classes(module, released_names.UNUSED):
-        for old, value in released_names.UNUSED[place].items():
-            setattr(cls, old, _Unused(f"{place}.{old}", old, value))
+    """Make the released names in `module` work: renamed globals, and renamed or removed members."""
+    if old_globals := released_names.NAMES.get(module.__name__):
+        getter = _alias_getter(module.__name__, old_globals)
+        module.__getattr__ = getter  # type: ignore[method-assign]
+    for class_path, cls in _classes(module, released_names.MEMBERS):
+        for old, new in released_names.MEMBERS[class_path].items():
+            setattr(cls, old, _Member(f"{class_path}.{old}", new))
+    for class_path, cls in _classes(module, released_names.UNUSED):
+        for old, value in released_names.UNUSED[class_path].items():
+            setattr(cls, old, _Unused(f"{class_path}.{old}", old, value))
 
 
 def add_old_arguments(module: ModuleType) -> None:
     """Wrap the functions and classes of `module`, so that they accept old argument names."""
-    for place, cls in _classes(module, released_names.MEMBERS):
+    # A renamed attrs field is also a renamed argument of its class's constructor.
+    for class_path, cls in _classes(module, released_names.MEMBERS):
         fields = {field.name for field in getattr(cls, "__attrs_attrs__", ())}
-        members = released_names.MEMBERS[place]
+        members = released_names.MEMBERS[class_path]
         if renamed_fields := {old: new for old, new in members.items() if new in fields}:
             cls.__init__ = _accepting_old_names(cls.__init__, renamed_fields)
-    for place, arguments in released_names.ARGUMENTS.items():
-        if place.startswith(f"{module.__name__}:"):
-            *owner, name = place.split(":")[1].split(".")
-            home = getattr(module, owner[0]) if owner else module
-            value = getattr(home, name)
+    for path, arguments in released_names.ARGUMENTS.items():
+        # The path is `module:function`, `module:Class` or `module:Class.method`.
+        if path.startswith(f"{module.__name__}:"):
+            *class_names, name = path.split(":")[1].split(".")
+            parent = getattr(module, class_names[0]) if class_names else module
+            value = getattr(parent, name)
             if isinstance(value, type):
                 value.__init__ = _accepting_old_names(value.__init__, arguments)  # type: ignore[misc]
             else:
-                setattr(home, name, _accepting_old_names(value, arguments))
+                setattr(parent, name, _accepting_old_names(value, arguments))
 
 
 def _classes(module: ModuleType, table: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield each `module:class` key of `table` that belongs to `module`, with its class."""
-    for place in table:
-        home, _, name = place.partition(":")
-        if home == module.__name__:
-            yield place, getattr(module, name)
+    for class_path in table:
+        module_name, _, class_name = class_path.partition(":")
+        if module_name == module.__name__:
+            yield class_path, getattr(module, class_name)
 
 
 def _alias_getter(module: str, names: Mapping[str, str]) -> Callable[[str], Any]:
@@ -162,9 +171,11 @@ def _alias_getter(module: str, names: Mapping[str, str]) -> Callable[[str], Any]
     def find(name: str) -> Any:
         if name not in names:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        home, _, new = names[name].rpartition(":")
-        _warn(f"{module}.{name}", f"{home or module}.{new}")
-        return getattr(importlib.import_module(home or module), new)
+        # The entry is `other.module:new_name`, or only `new_name` if it has not left the module.
+        other_module, _, new_name = names[name].rpartition(":")
+        new_module = other_module or module
+        _warn(f"{module}.{name}", f"{new_module}.{new_name}")
+        return getattr(importlib.import_module(new_module), new_name)
 
     return find
 
@@ -178,8 +189,11 @@ class _Member:
 
     def __get__(self, instance: object | None, owner: type) -> Any:
         _warn(self._old, self._new)
-        # A field without a default is no attribute of its class.
-        return getattr(owner, self._new, self) if instance is None else getattr(instance, self._new)
+        if instance is not None:
+            return getattr(instance, self._new)
+        # An attrs field without a default is not an attribute of its class.  Return the descriptor
+        # itself for such a field.
+        return getattr(owner, self._new, self)
 
 
 class _Unused:
@@ -187,6 +201,7 @@ class _Unused:
 
     def __init__(self, place: str, name: str, value: str) -> None:
         self._place = place
+        # Create an enum with this one member, so that the result still has a name and a value.
         self._value: Enum = next(iter(Enum("Unused", {name: value})))  # type: ignore[call-overload]
 
     def __get__(self, instance: object | None, owner: type) -> Enum:

@@ -47,10 +47,9 @@ _NUMBER_WITH_UNIT = re.compile(r"\s*([0-9]*\.?[0-9]+)\s*([A-Za-zµ]+)")
 
 def seconds(text: str, bare: str = "s") -> float:
     """Parse `text` as seconds.  A plain number is in the unit `bare`.  Raises ValueError."""
-    # Reject a capital M, which many people read as months.
-    value = (
-        None if re.search(r"[0-9]\s*M\s*($|[0-9])", text) else _parse_quantity(text, SECONDS, bare)
-    )
+    # Units ignore case, so "3M" would mean minutes.  Reject it, as many people read it as months.
+    has_capital_m = re.search(r"[0-9]\s*M\s*($|[0-9])", text)
+    value = None if has_capital_m else _parse_quantity(text, SECONDS, bare)
     if value is None:
         raise ValueError(
             f"'{text:.80}' is not a time: use a number of {_plural_name(SECONDS, bare)}, or "
@@ -72,9 +71,10 @@ def size(text: str, bare: str) -> float:
 
 def format_in_whole_unit(value: float) -> str:
     """Format `value` seconds in the largest unit, up to days, that divides it evenly."""
-    fitting = ((unit, names[0]) for unit, *names in _TIME_UNITS if value and value % unit == 0)
-    unit, name = next(fitting, (1.0, "s"))
-    return f"{value / unit:.15g}{name}"
+    for unit_seconds, short_name, *_ in _TIME_UNITS:
+        if value != 0 and value % unit_seconds == 0:
+            return f"{value / unit_seconds:.15g}{short_name}"
+    return f"{value:.15g}s"
 
 
 def duration(value: float) -> str:
@@ -83,8 +83,10 @@ def duration(value: float) -> str:
     parts = list[str]()
     for unit_seconds, unit in ((86400, "d"), (3600, "h"), (60, "m"), (1, "s")):
         count, remaining = divmod(remaining, unit_seconds)
-        if count or parts:
-            parts.append(f"{count}{unit}" if count else "")
+        if count:
+            parts.append(f"{count}{unit}")
+        elif parts:
+            parts.append("")  # it still counts as one of the two units: 1d0h5m is shown as 1d
     return "".join(parts[:2]) or "0s"
 
 
@@ -105,11 +107,13 @@ def _parse_quantity(text: str, units: Mapping[str, float], bare: str) -> float |
     Return the value in seconds or bytes, or None if `text` is invalid or the value is not finite.
     """
     try:
+        # `float` also accepts the digits of other scripts.  NaN makes such text invalid below.
         value = float(text) * units[bare] if text.isascii() else math.nan
     except ValueError:
         parts = _NUMBER_WITH_UNIT.findall(text)
         units_known = all(name.lower() in units for _, name in parts)
-        if not parts or not units_known or _NUMBER_WITH_UNIT.sub("", text).strip():
+        unparsed_text = _NUMBER_WITH_UNIT.sub("", text).strip()
+        if not parts or not units_known or unparsed_text:
             return None
         value = sum(float(number) * units[name.lower()] for number, name in parts)
     return value if math.isfinite(value) else None
@@ -138,16 +142,19 @@ def iso(unix_time: float) -> str:
     A time outside the years 1 to 9999 is clamped to that range.  A damaged backup's manifest may
     contain such a time.
     """
-    moment = datetime.fromtimestamp(min(max(int(unix_time), _MIN_UNIX_TIME), _MAX_UNIX_TIME), UTC)
+    clamped = min(max(int(unix_time), _MIN_UNIX_TIME), _MAX_UNIX_TIME)
+    moment = datetime.fromtimestamp(clamped, UTC)
     return moment.isoformat().replace("+00:00", "Z")
 
 
 def iso_ms(unix_time: float) -> str:
     """Format like `iso`, but with milliseconds unless they are zero: 2026-11-22T21:00:00.250Z."""
-    seconds, milliseconds = divmod(round(unix_time * 1e6) // 1000, 1000)
-    return f"{iso(seconds)[:-1]}.{milliseconds:03}Z" if milliseconds else iso(seconds)
+    microseconds = round(unix_time * 1e6)  # a float may be just below the millisecond it stands for
+    whole_seconds, milliseconds = divmod(microseconds // 1000, 1000)
+    text = iso(whole_seconds)
+    return f"{text.removesuffix('Z')}.{milliseconds:03}Z" if milliseconds else text
 
 
 def without_seconds(text: str) -> str:
-    """Return `text` without counts of seconds, for comparing it with an earlier line."""
+    """Remove counts such as "12 s", so that lines that differ only in elapsed time are equal."""
     return re.sub(r"\d+ s\b", "", text)

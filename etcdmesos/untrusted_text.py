@@ -27,6 +27,7 @@ def decode_text_file(content: bytes) -> str:
     """
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if content.startswith(mark)), "utf-8")
     text = content.decode(encoding)
+    # UTF-16 without a mark can be valid UTF-8, with a NUL next to each ASCII character.
     if "\0" in text:
         raise ValueError("UTF-16 without a byte order mark")
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -71,6 +71,7 @@ class Cluster:
                 for entry in listing.members
                 if entry.name and entry.client_urls and not entry.learner
             ),
+            # `refusal` is the error with which etcd's authentication denies our requests.
             has_users=bool(listing.refusal),
         )
 
@@ -84,12 +85,15 @@ class Cluster:
         voters = tuple(
             _with_remote_urls(voter, announced_urls.get(voter.id, "")) for voter in self.voters
         )
-        return evolve(self, voters=voters, as_listed=voters == self.voters)
+        still_matches_member_list = voters == self.voters
+        return evolve(self, voters=voters, as_listed=still_matches_member_list)
 
     def without(self, ids: Collection[str]) -> Self:
         """Return the cluster without the voters in `ids`, or unchanged if none would remain."""
-        voters = tuple(voter for voter in self.voters if voter.id not in ids) or self.voters
-        return evolve(self, voters=voters, as_listed=self.as_listed and voters == self.voters)
+        remaining = tuple(voter for voter in self.voters if voter.id not in ids)
+        voters = remaining or self.voters
+        still_matches_member_list = self.as_listed and voters == self.voters
+        return evolve(self, voters=voters, as_listed=still_matches_member_list)
 
     @property
     def client_urls(self) -> tuple[str, ...]:
@@ -190,12 +194,15 @@ def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: 
             f"members of {len(cluster_ids)} clusters answer ({', '.join(cluster_ids)}), and no "
             "scheduler says which one is current: set -admin-urls to the scheduler's address"
         )
-    wanted_id = current_id or "".join(cluster_ids)
+    only_responding_id = cluster_ids[0] if cluster_ids else ""
+    wanted_id = current_id or only_responding_id
     for listing in answers.lists:
         if listing.cluster_id == wanted_id:
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
+    # After a mere outage, clients may keep using the cluster that was found last.  They must stop
+    # if there is a sign that it was replaced, or they could write to its former members.
     another_is_current = current_id not in ("", last_found_id)
     only_others_respond = bool(cluster_ids) and last_found_id not in cluster_ids
     outdated = bool(last_found_id) and (another_is_current or only_others_respond)

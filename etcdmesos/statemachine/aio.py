@@ -34,7 +34,7 @@ class AsyncRuntime(BaseRuntime[M, R]):
     def attach(self, port: CommandPort[Command]) -> None:
         """Route commands to `port`.  Raises ValueError if another port handles one of them."""
         self._ports.attach(port)
-        if isinstance(port, AsyncPort):
+        if isinstance(port, AsyncPort):  # `run` must await the cancellation of its commands
             self._async_ports = (*self._async_ports, port)
 
     async def run(self, first: Event | None = None) -> int:
@@ -85,12 +85,10 @@ class AsyncRuntime(BaseRuntime[M, R]):
         with suppress(StopIteration):
             while True:
                 request = turn.send(response)
-                may_block = isinstance(request, STORE_REQUESTS)
-                response = (
-                    await _in_thread(self._execute, request)
-                    if may_block
-                    else self._execute(request)
-                )
+                if isinstance(request, STORE_REQUESTS):  # the store may block the event loop
+                    response = await _in_thread(self._execute, request)
+                else:
+                    response = self._execute(request)
         self._event_started_at = None
 
 
@@ -143,7 +141,9 @@ class Coroutines:
     async def _carry_out(self, command: Command) -> Event:
         """Call the command's function, and return the event for its result."""
         result = self._functions[type(command)](command)
-        return result_event(command, await result if isawaitable(result) else result)
+        if isawaitable(result):
+            result = await result
+        return result_event(command, result)
 
     def _post_outcome(self, task: asyncio.Task[Event]) -> None:
         """Post the event for a command whose task has finished, failed or been cancelled."""
@@ -151,6 +151,7 @@ class Coroutines:
         if task.cancelled():
             self._post(CommandUnknown(command=command, reason="the task was cancelled"))
             return
+        # `task.result` re-raises the task's error, which is then reported as `Functions` would.
         event = execute_to_event(
             command,
             task.result,

@@ -31,11 +31,18 @@ class Asked:
     """The reason for the last failure."""
 
     def due_at(self, every: float | None) -> float:
-        """Return when the command may be sent again, after its last attempt has completed."""
+        """Return when the command may be sent again, after its last attempt has completed.
+
+        `every` is the interval of a repeated command, or None if the command is not repeated.
+        """
         command = self.command
-        delay = exponential_backoff(command.first_pause, command.longest_pause, self.failures)
-        if every is not None:
-            delay = min(delay, every) if self.failures else every
+        backoff = exponential_backoff(command.first_pause, command.longest_pause, self.failures)
+        if every is None:
+            delay = backoff
+        elif self.failures:
+            delay = min(backoff, every)  # a retry must not come later than the next round would
+        else:
+            delay = every
         return self.ended_at + delay
 
 
@@ -47,7 +54,8 @@ def find_request(asked: Iterable[Asked], command: Command) -> Asked | None:
 def commands_to_save(asked: Iterable[Asked]) -> tuple[Command, ...]:
     """Return the commands in progress that must be saved in the record.
 
-    Repeated commands are left out, because each round would cause a useless save.
+    A command that is repeated with `every` is left out.  Otherwise the record would change, and be
+    saved, whenever a round of it starts or ends.
     """
     return tuple(
         request.command for request in asked if request.under_way and request.every is None
@@ -75,16 +83,19 @@ def with_request_started(
 def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     """Return the entry of the command in progress that `event` completes, or None.
 
-    An outcome names its command.  An observation names only a class, in `ends`.  If several
-    commands of that class are in progress, it completes the one that matches it in all shared
-    fields.  A command with an `order_key` must always match.
+    An outcome, such as CommandDone, has its command in a field.  Any other event is an observation,
+    whose attribute `ends` names only the class of command that it completes.  If several commands
+    of that class are in progress, it completes the one that equals it in all shared fields.
     """
     command = getattr(event, "command", None)
     in_progress = [request for request in asked if request.under_way]
     if isinstance(command, Command):
         return find_request(in_progress, command)
     candidates = [request for request in in_progress if isinstance(request.command, event.ends)]
-    if len(candidates) > 1 or any(request.command.order_key is not None for request in candidates):
+    # A command with an `order_key` must always match.  Completing it by mistake would release its
+    # key while it can still take effect.
+    any_is_ordered = any(request.command.order_key is not None for request in candidates)
+    if len(candidates) > 1 or any_is_ordered:
         candidates = [request for request in candidates if _matches_observation(request, event)]
     return candidates[0] if candidates else None
 
@@ -113,9 +124,11 @@ def with_request_completed(
         request for request in asked if request is not known and not _is_stale(request, now)
     )
     completed = _mark_completed(known, now)
-    ordered_poll = known.every is not None and known.command.order_key is not None
-    if ordered_poll and isinstance(event, CommandUnknown):
-        # Release the key before the next round, or a poll that keeps timing out holds it forever.
+    is_repeated = known.every is not None
+    has_order_key = known.command.order_key is not None
+    if is_repeated and has_order_key and isinstance(event, CommandUnknown):
+        # After a timeout, the command holds its key for `longest_delay`.  Start the wait for the
+        # next round only then, or a poll that keeps timing out would never release the key.
         completed = _mark_completed(known, now + known.command.longest_delay)
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))
@@ -123,14 +136,12 @@ def with_request_completed(
         request for request in others if request.under_way and _matches_observation(request, event)
     ]
     if also_matching:
-        return (
-            *(
-                _mark_completed(request, now) if request in also_matching else request
-                for request in others
-            ),
-            completed,
+        others = tuple(
+            _mark_completed(request, now) if request in also_matching else request
+            for request in others
         )
-    return others if known.every is None else (*others, completed)
+        return (*others, completed)
+    return (*others, completed) if is_repeated else others
 
 
 def _mark_completed(request: Asked, now: float) -> Asked:
@@ -139,7 +150,10 @@ def _mark_completed(request: Asked, now: float) -> Asked:
 
 
 def _is_stale(request: Asked, now: float) -> bool:
-    """Return whether the command completed so long ago that no state still seems to request it."""
+    """Return whether the entry of a completed command is so old that it can be dropped.
+
+    A state that still wanted the command would have sent it again after `longest_wait`.
+    """
     longest_wait = max(request.every or 0.0, request.command.longest_pause)
     return not request.under_way and now > request.ended_at + 2 * longest_wait
 
@@ -169,4 +183,5 @@ def deterministic_jitter(most: float, *names: object) -> float:
     together.
     """
     digest = hashlib.sha256(repr(names).encode()).digest()
-    return most * int.from_bytes(digest[:6], "big") / 2**48
+    first_48_bits = int.from_bytes(digest[:6], "big")
+    return most * first_48_bits / 2**48

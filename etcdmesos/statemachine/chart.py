@@ -82,11 +82,13 @@ class Chart(Generic[C]):
             }
             for entry in definition.transitions
         ]
+        # `transitions` raises for an event without an entry, so ignored events get an empty one.
+        ignored_entries = [[event, state, None] for state, event in self._ignored]  # None: no dest
         return kind(
             states=[
                 {"name": name, "final": name in definition.final} for name in definition.states
             ],
-            transitions=[*entries, *([event, state, None] for state, event in self._ignored)],
+            transitions=[*entries, *ignored_entries],
             send_event=True,
             **{"initial": definition.initial, "auto_transitions": False, **options},
         )
@@ -106,7 +108,8 @@ class Chart(Generic[C]):
             raise IllegalEvent(f"the chart has no state {state}")
         if event not in self.definition.events:
             raise IllegalEvent(f"the chart does not handle {event} in state {state}")
-        cursor = _Cursor(state, context)
+        cursor = _Cursor(state, context)  # `transitions` updates this object in place
+        # The controller's own triggers, automatic and reconcile, need no entry for every state.
         if (state, event) in self._handled:
             self._machine.events[event].trigger(cursor)
         if self.on_transition and cursor.last_transition:
@@ -127,9 +130,8 @@ def _condition_callback(name: str, condition: Condition[C]) -> Callable[[Any], b
     """Wrap a condition as a callback for `transitions`."""
 
     def evaluate(event_data: Any) -> bool:
-        return bool(
-            condition(event_data.model.context)
-        )  # `transitions` compares the result with True
+        # `transitions` compares the result with True, so another truthy value would not pass.
+        return bool(condition(event_data.model.context))
 
     evaluate.__name__ = name  # for diagrams
     return evaluate
@@ -158,9 +160,11 @@ def _check_names(
     definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
 ) -> None:
     """Raise BadChart if a condition or an action is unknown, is `async`, or is never used."""
+    condition_uses = [(name, t) for t in definition.transitions for name in t.conditions]
+    action_uses = [(name, t) for t in definition.transitions for name in t.before]
     for kind, functions, uses in (
-        ("condition", conditions, [(c, t) for t in definition.transitions for c in t.conditions]),
-        ("action", actions, [(a, t) for t in definition.transitions for a in t.before]),
+        ("condition", conditions, condition_uses),
+        ("action", actions, action_uses),
     ):
         for name, transition in uses:
             if name not in functions:

@@ -10,7 +10,7 @@ from etcdmesos.errors import StoreError
 from etcdmesos.statemachine.asking import request_completed_by
 from etcdmesos.statemachine.context import Durable, Saved, queue_of
 from etcdmesos.statemachine.controller import Controller
-from etcdmesos.statemachine.definition import Transition
+from etcdmesos.statemachine.definition import Definition, Transition
 from etcdmesos.statemachine.ordering import Stage
 from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.step import Command, CommandDone, Event, Step, TimerFired
@@ -30,7 +30,7 @@ def _record_text(model_class: Any, commands: tuple[type[Command], ...]) -> Recor
         return None
     try:
         return RecordText(model_class, commands)
-    except TypeError:
+    except TypeError:  # a saved field has a type that RecordText does not support
         return None
 
 
@@ -46,9 +46,14 @@ def reloaded_record(controller: AnyController, model: Any, record: Any) -> Any:
 
 
 def pure_step(controller: AnyController, model: Any, event: Event, now: float) -> Step[Any, Any]:
-    """Take a step.  Raises Broken if it changes a saved field in place, which is never saved."""
-    names = model.on_record if _record_text(model.__class__, controller.commands) else ()
-    before = {name: deepcopy(getattr(model, name, None)) for name in names}
+    """Take a step, and raise Broken if it changes a saved field of `model` in place.
+
+    The controller saves only if the new record differs from the old one.  A change in place shows
+    in both, so it would never be saved.
+    """
+    uses_record_text = _record_text(model.__class__, controller.commands) is not None
+    saved_names = model.on_record if uses_record_text else ()
+    before = {name: deepcopy(getattr(model, name, None)) for name in saved_names}
     step = controller.step(model, event, now)
     for name, value in before.items():
         if [getattr(model, name)] != [value]:  # in a list, NaN equals itself
@@ -59,17 +64,21 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
 def completed_by(model: Any, event: Event) -> Command | None:
     """Return the command that `event` completes, or None."""
     request = request_completed_by(getattr(model, "commands_asked", ()), event)
-    return request.command if request else getattr(event, "command", None)
+    if request is not None:
+        return request.command
+    # The model does not track commands that are sent with `emit`, but an outcome names its command.
+    return getattr(event, "command", None)
 
 
 def requested_in(model: Any, command: Command) -> str:
-    """Return the state that requested a command that is being sent.
+    """Return the state that requested `command`, which is being sent now.
 
-    That is an earlier state if the command has waited for its `order_key`.
+    That is the current state, unless the command has waited in the queue for its `order_key`.
     """
-    queue = queue_of(model)
-    states = (q.requested_in for q in queue if q.stage is Stage.SENT and q.command == command)
-    return str(next(states, model.phase))
+    for entry in queue_of(model):
+        if entry.stage is Stage.SENT and entry.command == command:
+            return str(entry.requested_in)
+    return str(model.phase)
 
 
 def check_outcome(
@@ -78,40 +87,69 @@ def check_outcome(
     """Raise Broken if the controller would mistake a late outcome for that of another command.
 
     `event` is the outcome of `command`, which the state `sent_in` requested.  It must not end a
-    later state that is waiting for another command.  docs/library/testing.md lists the exceptions.
+    later state that is waiting for another command.  For example, the late success of a health
+    check must not end a state that waits for a server to be fenced.
     """
     chart = controller.chart.definition
     state = model.phase
-    if state == sent_in or not (isinstance(event, OUTCOMES) or isinstance(command, event.ends)):
+    if state == sent_in:
+        return  # the outcome is not late
+    completes_command = isinstance(event, OUTCOMES) or isinstance(command, event.ends)
+    if not completes_command:
         return
-    trigger = event_name(type(event))
-    advice = "ignore it there, or mark the entry `late: true`"
-    if isinstance(event, OUTCOMES):
-        own_trigger = outcome_name(type(command), type(event))
-        trigger = outcome_trigger(chart, command, type(event))
-        advice = advice if trigger == own_trigger else f"use its own event, {own_trigger}"
-    entries = chart.transitions_of(state, trigger)
-    if not entries or any(entry.late for entry in entries):
-        return
-    # An event that means the same in both states is no mix-up.  The exception is `command_done`
-    # with a `dest`, because then the success of any command would end the state.
-    changes_state = any(entry.dest for entry in entries)
+
+    trigger = _trigger_of_outcome(chart, command, event)
+    transitions = chart.transitions_of(state, trigger)
+    if not transitions:
+        return  # the event cannot end this state
+    if any(transition.late for transition in transitions):
+        return  # the chart says that a late outcome is meant to end this state
+
+    # An event that has the same effect in both states is no mix-up.  The exception is
+    # `command_done` with a `dest`, because then the success of any command would end the state.
+    changes_state = any(transition.dest for transition in transitions)
     ends_on_any_success = trigger == event_name(CommandDone) and changes_state
-    same_effect = _effects(entries) == _effects(chart.transitions_of(sent_in, trigger))
+    same_effect = _effects(transitions) == _effects(chart.transitions_of(sent_in, trigger))
     if same_effect and not ends_on_any_success:
         return
-    wanted = controller.wanted(model, now)
+
+    wanted_now = controller.wanted(model, now)
+    if command in wanted_now:
+        return  # the current state is waiting for the same command
     requests = getattr(model, "commands_asked", ())
-    pending = (request.command for request in requests if request.under_way)
-    waits_for_another = any(other != command for other in (*wanted, *pending))
-    if command in wanted or not (ends_on_any_success or waits_for_another):
-        return
-    # The event is not to blame if an automatic transition would leave the state anyway.
+    in_progress = (request.command for request in requests if request.under_way)
+    waits_for_another = any(other != command for other in (*wanted_now, *in_progress))
+    can_be_mistaken = waits_for_another or ends_on_any_success
+    if can_be_mistaken and _causes_state_change(controller, model, event, now):
+        message = f"the outcome of {command}, requested while {sent_in}, ends {state}"
+        advice = _late_outcome_advice(command, event, trigger)
+        raise Broken(f"{message}: {advice} ({trigger}, {transitions[0].place})")
+
+
+def _trigger_of_outcome(chart: Definition, command: Command, event: Event) -> str:
+    """Return the trigger that `event`, which completes `command`, fires in the chart."""
+    if isinstance(event, OUTCOMES):
+        return outcome_trigger(chart, command, type(event))
+    return event_name(type(event))
+
+
+def _causes_state_change(controller: AnyController, model: Any, event: Event, now: float) -> bool:
+    """Return whether `event` moves the model to a state that it would not have entered anyway.
+
+    An automatic transition may leave the state after any event, so compare with a timer event.
+    """
     state_with_event = controller.step(model, event, now).model.phase
     state_without_event = controller.step(model, TimerFired(), now).model.phase
-    if state_with_event not in (state, state_without_event):
-        message = f"the outcome of {command}, requested while {sent_in}, ends {state}"
-        raise Broken(f"{message}: {advice} ({trigger}, {entries[0].place})")
+    return state_with_event not in (model.phase, state_without_event)
+
+
+def _late_outcome_advice(command: Command, event: Event, trigger: str) -> str:
+    """Return how to correct a chart in which a late outcome of `command` ends the wrong state."""
+    if isinstance(event, OUTCOMES):
+        own_trigger = outcome_name(type(command), type(event))
+        if trigger != own_trigger:  # the chart uses a shared trigger, such as `command_done`
+            return f"use its own event, {own_trigger}"
+    return "ignore it there, or mark the entry `late: true`"
 
 
 def _effects(entries: tuple[Transition, ...]) -> list[object]:

@@ -81,6 +81,8 @@ class Durable(Stateful):
                     f"on_record of {class_name} names {name!r}, which is not one of its fields"
                 )
         commands = commands_to_save(self.commands_asked)
+        # A command that holds an `order_key` is saved even if it is repeated or has timed out.  It
+        # may still take effect after a crash, so the next process must know that the key is in use.
         for command in key_holders(queue_of(self)):
             if command not in commands:
                 commands = (*commands, command)
@@ -120,9 +122,11 @@ def with_fields(value: V, changes: Mapping[str, object]) -> V:
     if len(new_fields) != len(old_fields):
         unknown = sorted(set(changes) - set(old_fields))
         message = f"{cls.__name__} has no field {', '.join(unknown)}"
+        # A class without the attrs decorator has its fields only as class attributes.
         if all(hasattr(cls, name) for name in unknown):
             message += " that can be updated: decorate it with `@frozen(kw_only=True)`"
         raise TypeError(message)
+    # Bypass `__init__`, and the `__setattr__` that makes the class frozen.
     copy: V = object.__new__(cls)
     for name in slots:
         object.__setattr__(copy, name, new_fields.pop(name))
@@ -149,7 +153,11 @@ def queue_field(model: Any) -> str:
 
 @cache
 def _queue_field(model_class: Any) -> str:
-    """Return "command_queue", or the spare field if the class has redeclared that name."""
+    """Return the name of the field that holds the queue of ordered commands in this class.
+
+    That is `command_queue`, unless the user's class has declared a field of that name for its own
+    purposes.  The library then uses a spare field.
+    """
     declared = getattr(getattr(model_class, "__attrs_attrs__", None), "command_queue", None)
     is_library_field = declared is not None and _HOLDS_QUEUE in declared.metadata
     return "command_queue" if is_library_field else "_spare_command_queue"
@@ -209,8 +217,11 @@ class StepContext(Generic[M]):
         if previous is not None and previous.under_way:
             return self
         if previous is not None and self.now < previous.due_at(every):
-            # A repeated command gives up its place, or it would block its key forever.
-            return (self._defer(command) if every is None else self).wake_by(previous.due_at(every))
+            # A command that waits for a retry keeps its place among those with its `order_key`.
+            # A repeated one does not: it always has a next round, so it would block them forever.
+            is_repeated = every is not None
+            context = self if is_repeated else self._defer(command)
+            return context.wake_by(previous.due_at(every))
         if self._must_wait(command):
             return self._defer(command)
         return self.emit(command).update(
@@ -223,7 +234,7 @@ class StepContext(Generic[M]):
         Such a command is not queued, because the state may want another one when the key is free.
         """
         key = getattr(command, "order_key", None)
-        if key is None or self.deferred is None:
+        if key is None or self.deferred is None:  # `deferred` is None outside `reconcile` actions
             return False
         key_used_in_this_step = any(
             other.order_key == key for other in (*self.commands, *self.deferred)
@@ -232,6 +243,7 @@ class StepContext(Generic[M]):
 
     def _defer(self, command: Command) -> Self:
         """Keep an unsent command's place, so that no later command with its key overtakes it."""
+        # `deferred` is None outside `reconcile` actions.
         if command.order_key is None or self.deferred is None:
             return self
         return with_fields(self, {"deferred": (*self.deferred, command)})

@@ -94,27 +94,18 @@ class Controller(Generic[C, M, R]):
         definition = self._with_current_names(definition)
         if functions is not None:
             if events is None:
-                # A base class of other events counts as an event only if the chart lists it.
-                event_classes = _own_subclasses(Event, functions)
-                chart_events = definition.events
-                events = [
-                    cls
-                    for cls in event_classes
-                    if not cls.__subclasses__() or event_name(cls) in chart_events
-                ]
+                events = _event_classes(definition, functions)
             commands = commands or _own_subclasses(Command, functions)
-            conditions = _pick_functions(
-                (c for t in definition.transitions for c in t.conditions), functions
-            )
-            actions = _pick_functions(
-                (a for t in definition.transitions for a in t.before), functions
-            )
+            condition_names = (name for t in definition.transitions for name in t.conditions)
+            action_names = (name for t in definition.transitions for name in t.before)
+            conditions = _pick_functions(condition_names, functions)
+            actions = _pick_functions(action_names, functions)
         self.commands = tuple(commands)
         self.events = tuple(events or ())
         if events is not None:
             check_events(definition, self.events, self.commands)
         if model and issubclass(model, Durable) and not model.custom_format:
-            saved_types(model, self.commands)
+            saved_types(model, self.commands)  # raises TypeError if a field cannot be stored
         self._invariants = tuple(invariants)
         if any(iscoroutinefunction(f) or isasyncgenfunction(f) for f in self._invariants):
             raise TypeError("an invariant is never awaited: define it with `def`, not `async def`")
@@ -140,7 +131,10 @@ class Controller(Generic[C, M, R]):
         return current
 
     def _with_current_names(self, definition: Definition) -> Definition:
-        """Return `definition`, which may be a copy of a released chart, with current names."""
+        """Return `definition` with the old names of conditions and actions replaced by new ones.
+
+        A program may have its own copy of a chart from an earlier release, which uses old names.
+        """
         if not self._old_function_names:
             return definition
         transitions = tuple(
@@ -190,6 +184,7 @@ class Controller(Generic[C, M, R]):
     def wanted(self, model: M, now: float) -> tuple[Command, ...]:
         """Return the commands that the model's state requests, even those already in progress."""
         if isinstance(model, Stateful):
+            # Forget earlier requests, because `ask` would skip those in progress or not yet due.
             model = with_fields(model, {"commands_asked": (), queue_field(model): ()})
         return _fire(self.chart, RECONCILE, self._create_context(model, TimerFired(), now)).commands
 
@@ -203,19 +198,20 @@ class Controller(Generic[C, M, R]):
         A failed save is retried before the next command, or after a delay if there is none.
         """
         record = getattr(context.model, "record", None)
-        save = None if record == getattr(before, "record", None) else record
-        if save is None and isinstance(context.event, SaveFailed):
+        to_save = None if record == getattr(before, "record", None) else record
+        if to_save is None and isinstance(context.event, SaveFailed):
             context = context.update(save_at=context.now + SAVE_RETRY_SECONDS)
-        save_at = getattr(context.model, "save_at", None)
-        if save_at is not None:
+        retry_save_at = getattr(context.model, "save_at", None)  # None unless the last save failed
+        if retry_save_at is not None:
             sends_commands = any(not isinstance(command, Exit) for command in context.commands)
-            if save is None and not sends_commands and context.now < save_at:
-                context = context.wake_by(save_at)
-            else:
-                save = record
+            must_save_now = to_save is not None or sends_commands or context.now >= retry_save_at
+            if must_save_now:
+                to_save = record
                 context = context.update(save_at=None)
+            else:
+                context = context.wake_by(retry_save_at)
         return Step(
-            model=context.model, save=save, commands=context.commands, wake_at=context.wake_at
+            model=context.model, save=to_save, commands=context.commands, wake_at=context.wake_at
         )
 
 
@@ -224,8 +220,11 @@ def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: St
     for invariant in invariants:
         result = invariant(before, step)
         if isinstance(result, Iterator | list):
-            result = next((str(item) for item in result if item not in (None, True, "")), None)
-        if result is False or (isinstance(result, str | Exception) and result):
+            # Report the first violation.  None, True and "" mean that a check has passed.
+            violations = (str(item) for item in result if item not in (None, True, ""))
+            result = next(violations, None)
+        has_message = isinstance(result, str | Exception) and bool(result)
+        if result is False or has_message:
             name = getattr(invariant, "__name__", invariant)
             raise InvariantBroken(f"{name}: {result or 'the invariant returned False'}")
 
@@ -233,8 +232,9 @@ def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: St
 def tolerant_if_variant(
     controller: Controller[C, M, R], note: Callable[[Exception], None]
 ) -> Controller[C, M, R]:
-    """Copy a variant so that its invariants call `note` instead of rejecting the step.
+    """Return a copy of `controller` whose invariants call `note` instead of rejecting the step.
 
+    This applies only to a controller from `Controller.variant`, in which a test has planted a bug.
     Any other controller is returned unchanged.
     """
     if not controller._is_variant:
@@ -272,6 +272,18 @@ def _pick_functions(names: Iterable[str], functions: Mapping[str, Any]) -> Mappi
     return {name: functions[name] for name in names if name in functions}
 
 
+def _event_classes(definition: Definition, namespace: Mapping[str, Any]) -> list[type[Event]]:
+    """Return the program's own event classes in `namespace`.
+
+    A base class of other events counts as an event only if the chart lists it.
+    """
+    return [
+        cls
+        for cls in _own_subclasses(Event, namespace)
+        if not cls.__subclasses__() or event_name(cls) in definition.events
+    ]
+
+
 def _own_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
     """Return the subclasses of `base` in `namespace`, except the library's built-in ones."""
     subclasses = (
@@ -293,8 +305,10 @@ def react(chart: Chart[C], context: C) -> C:
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
         if context.model.phase == state:
+            # The state has settled.  `deferred` is a tuple while the `reconcile` actions run, and
+            # None during transitions.  That is how `ask` knows who is calling it.
             context = _fire(chart, RECONCILE, with_fields(context, {"deferred": ()}))
-            if context.recheck:
+            if context.recheck:  # an action has called `check_again`
                 context = _fire(chart, AUTOMATIC, with_fields(context, {"deferred": None}))
             return _apply_ordering(context)
     raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
@@ -307,8 +321,10 @@ def _apply_ordering(context: C) -> C:
         return context
     queue, commands = dispatch_in_order(queue, context.commands, context.model.phase)
     context = with_fields(_with_queue(context, queue), {"commands": commands})
-    released_at = min(item.until for item in queue)
-    return context if released_at == math.inf else context.wake_by(released_at)
+    # A command whose outcome was lost releases its key at the time `until`.  No event announces
+    # that, so set the timer.  For all other commands, `until` is infinite.
+    next_release_at = min(entry.until for entry in queue)
+    return context if next_release_at == math.inf else context.wake_by(next_release_at)
 
 
 def _with_queue(context: C, queue: Queue) -> C:
@@ -342,6 +358,8 @@ def _apply_event(chart: Chart[C], context: C) -> C:
         if completed is not None:
             trigger = outcome_trigger(chart.definition, event.command, type(event))
         elif find_request(requests, event.command) is None and trigger not in chart_events:
+            # The command did not come from `ask`, and the chart does not handle its outcome.
+            # Nothing would notice if it failed, so report the mistake.
             message = (
                 f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
             )

@@ -38,18 +38,21 @@ class Coverage:
         chart = controller.chart.definition
         transitions = [_label(entry) for entry in chart.transitions if entry.trigger != RECONCILE]
         outcomes = [outcome_name(kind, how) for kind in controller.commands for how in OUTCOMES]
-        return cls(chart.name, list(chart.states), transitions, outcomes)
+        return cls(
+            chart=chart.name, states=list(chart.states), transitions=transitions, outcomes=outcomes
+        )
 
     def step(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> Step[Any, Any]:
-        """Take a checked step, and cross off what it reaches."""
-        if self.transitions:
+        """Take a step, and remove the states, transitions and outcome it reaches from the gaps."""
+        if self.transitions:  # some were never taken
             controller = self._watched(controller)
         step = pure_step(controller, model, event, now)
         _cross_off(self.states, model.phase, step.model.phase)
         if self.outcomes and (command := completed_by(model, event)):
             outcome = type(event) if isinstance(event, OUTCOMES) else CommandDone
+            # The outcome also counts for the base classes of the command.
             _cross_off(
                 self.outcomes, *(outcome_name(cls, outcome) for cls in type(command).__mro__)
             )

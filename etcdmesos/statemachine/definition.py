@@ -127,9 +127,13 @@ def parse(text: str, origin: str) -> Definition:
     )
     states = reader.under(sections, "states").texts(sections["states"], "states")
     events = reader.under(sections, "events").texts(sections["events"], "events")
-    reviews = reader.texts(sections.get("reviews") or {}, "reviews")
-    automatic = {OLD_TRIGGERS.get(k, k): v for k, v in reviews.items()} or FIRED_BY_THE_CONTROLLER
-    reader = evolve(reader, renamed_triggers=OLD_TRIGGERS if reviews else {})
+    # The first release's charts list the controller's triggers under `reviews`, by their old names.
+    old_triggers = reader.texts(sections.get("reviews") or {}, "reviews")
+    if old_triggers:
+        automatic = {OLD_TRIGGERS.get(name, name): text for name, text in old_triggers.items()}
+        reader = evolve(reader, renamed_triggers=OLD_TRIGGERS)
+    else:
+        automatic = FIRED_BY_THE_CONTROLLER
     transitions = (
         *reader.transitions(sections["transitions"], "transitions", states),
         *reader.transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
@@ -208,7 +212,7 @@ class _Reader:
         if not isinstance(data, dict):
             raise BadChart(f"{self.origin}: {label} is not a mapping")
         keys: dict[str, Any] = {OLD_KEYS.get(str(k), str(k)): v for k, v in data.items()}
-        if len(keys) < len(data):
+        if len(keys) < len(data):  # two keys were translated to the same name
             raise BadChart(f"{self.origin}: {label} uses both the old and the new name of a key")
         if missing := sorted(required - set(keys)):
             raise BadChart(f"{self.origin}: {label} lacks {', '.join(missing)}")
@@ -246,9 +250,8 @@ class _Reader:
             )
             if keys.get("late", False) not in (True, False):
                 raise BadChart(f"{reader.origin}: {entry_label}: late must be true or false")
-            for entry_trigger in (
-                (trigger,) if trigger else reader._triggers(keys["trigger"], entry_label)
-            ):
+            triggers = (trigger,) if trigger else reader._triggers(keys["trigger"], entry_label)
+            for entry_trigger in triggers:
                 yield Transition(
                     trigger=entry_trigger,
                     source=reader._source(keys["source"], entry_label, states),
@@ -280,17 +283,19 @@ class _Reader:
         self, data: Any, label: str, states: Iterable[str]
     ) -> tuple[NoTransition, ...]:
         """Read the entries under `ignored` or `impossible`.  Each trigger gets its own result."""
-        return tuple(
-            NoTransition(
-                trigger=trigger,
-                source=reader._source(keys["source"], entry_label, states),
-                why=reader._why(keys["why"], entry_label),
-                place=reader.origin,
-            )
-            for reader, entry_label, entry in self.entries(data, label)
-            for keys in [reader.keys(entry, entry_label, {"trigger", "source", "why"}, set())]
-            for trigger in reader._triggers(keys["trigger"], entry_label)
-        )
+        results = []
+        for reader, entry_label, entry in self.entries(data, label):
+            keys = reader.keys(entry, entry_label, {"trigger", "source", "why"}, optional=set())
+            for trigger in reader._triggers(keys["trigger"], entry_label):
+                results.append(
+                    NoTransition(
+                        trigger=trigger,
+                        source=reader._source(keys["source"], entry_label, states),
+                        why=reader._why(keys["why"], entry_label),
+                        place=reader.origin,
+                    )
+                )
+        return tuple(results)
 
     def _source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
         """Read an entry's source states.  `*` and `any` mean all states."""
@@ -323,12 +328,14 @@ Problem = tuple[str, str]
 
 def _validate(definition: Definition) -> None:
     """Raise BadChart for the first mistake that can be found without the chart's functions."""
-    for place, problem in (
+    problems = (
         *_unknown_names(definition),
         *_cell_problems(definition),
         *_graph_problems(definition),
-    ):
-        raise BadChart(f"{place}: {problem}")
+    )
+    if problems:
+        place, description = problems[0]
+        raise BadChart(f"{place}: {description}")
 
 
 def _unknown_names(definition: Definition) -> Iterable[Problem]:
@@ -368,16 +375,17 @@ def _cell_problems(definition: Definition) -> Iterable[Problem]:
             cell = f"({state}, {event})"
             transitions = definition.transitions_of(state, event)
             places = no_transition_places.get((state, event), [])
-            times_defined = len(places) + bool(transitions)
+            # All transitions of the pair together count as one definition.
+            times_defined = len(places) + (1 if transitions else 0)
+            # The controller's own triggers need no entry: without one, the state just stays.
             if times_defined == 0 and event not in definition.automatic:
                 place = definition.place("events", event)
                 yield place, f"{cell} has no transition, and is neither ignored nor impossible"
             elif times_defined > 1:
                 yield places[-1], f"{cell} is defined twice"
             elif transitions:
-                yield from (
-                    (t.place, f"{cell}: {p}") for t, p in _order_problems(transitions, definition)
-                )
+                for transition, problem in _order_problems(transitions, definition):
+                    yield transition.place, f"{cell}: {problem}"
 
 
 def _order_problems(
@@ -393,6 +401,7 @@ def _order_problems(
         return
     if any(not transition.conditions for transition in earlier):
         yield last, "a transition after one without conditions is never reached"
+    # An event must always find a transition.  Only the controller's own triggers may find none.
     if last.conditions and last.trigger not in definition.automatic:
         message = "the last transition has conditions: add one without conditions as a fallback"
         yield last, message

@@ -33,6 +33,7 @@ class Environment:
         for name, value in vars(cls).items():
             if isinstance(value, list | dict | set) and not name.startswith("__"):
                 raise TypeError(f"all runs would share {cls.__name__}.{name}: set it in __init__")
+        # Calling a generator or a coroutine does not run its body, so nothing would be checked.
         for method in (cls.check, cls.settled):
             if isgeneratorfunction(method) or iscoroutinefunction(method):
                 raise TypeError(f"{method.__qualname__} must not use `yield` or `async`")

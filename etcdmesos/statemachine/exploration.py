@@ -103,7 +103,7 @@ def explore(
             raise TypeError(f"events must be instances of Event, not {event!r}")
 
     class Process(_Process):
-        pass
+        pass  # `configure` sets class attributes, so each search needs a class of its own
 
     Process.configure(controller, start, settled, answers, environment)
     bounds = _Bounds(
@@ -144,7 +144,8 @@ class _Bounds:
     def shortest_downtime(self) -> float:
         """Return the shortest downtime after a crash that the search tries.
 
-        An instant restart matters only under a time limit, which a longer downtime would use up.
+        A restart with no downtime is tried only if `seconds` is limited, because even a quick
+        restart could then use up the time that is left.
         """
         return QUICK_RESTART if self.seconds == math.inf else 0.0
 
@@ -187,7 +188,7 @@ class _Process(VirtualProcess):
                 setattr(other, name, value.copy())
         other._environment = deepcopy(self._environment)
         other._transcript = Transcript()
-        if hasattr(self, "loop"):
+        if hasattr(self, "loop"):  # there is none until the process has started
             other.loop = other._new_loop(self.loop.model)
             other.loop.wake_at = self.loop.wake_at
             other.loop.store = copy(self.loop.store)
@@ -198,8 +199,15 @@ class _Process(VirtualProcess):
 
         Two processes with the same identity and the same number of faults have the same future.
         """
-        sent = zip(self.under_way, self.asked_while, strict=True)
-        unordered = (sent, self._responses, self._delayed, self.failed, self.events_left)
+        commands_with_state = zip(self.under_way, self.asked_while, strict=True)
+        # The search tries the items of these lists in every order, so their order does not count.
+        unordered = (
+            commands_with_state,
+            self._responses,
+            self._delayed,
+            self.failed,
+            self.events_left,
+        )
         return number(
             (
                 *(self.loop.model, self.loop.wake_at, self.record, self.unsaved),
@@ -230,12 +238,14 @@ class _Process(VirtualProcess):
         """Yield the moves that inject a fault into a command, or crash the process."""
         for command in self.under_way:
             for fault in self._faults_of(command):
+                # The retry after a lost response may fail even if the limit of faults is reached.
                 is_failed_retry = (
                     fault == FAILS and self.retry_may_fail and self._handles_failure(command)
                 )
                 if is_failed_retry or (self.allows(fault) and fault not in CRASHES_BEFORE):
                     yield _Move(_Process._inject, (command, fault), fault)
-        for fault in filter(self.allows, CRASHES_BEFORE):  # they hit all commands at once
+        # A crash before any command takes effect is the same for all of them, so try it only once.
+        for fault in filter(self.allows, CRASHES_BEFORE):
             yield _Move(_Process._crash, (fault.downtime,), fault)
 
     def _handles_failure(self, command: Command) -> bool:
@@ -249,12 +259,17 @@ class _Process(VirtualProcess):
     def allows(self, fault: CallFault) -> bool:
         """Return whether one more fault of this kind is within the bounds."""
         bounds = self.bounds
-        in_time = bounds.shortest_downtime <= fault.downtime <= bounds.seconds - self.now
-        possible = fault.result != "crash" or (bounds.crashes and in_time)
-        return possible and len(self.faults) < bounds.faults
+        if len(self.faults) >= bounds.faults:
+            return False
+        if fault.result != "crash":
+            return True
+        seconds_left = bounds.seconds - self.now
+        return bounds.crashes and bounds.shortest_downtime <= fault.downtime <= seconds_left
 
     def apply(self, move: _Move) -> None:
         """Apply `move` to this process.  The error of any failed check propagates."""
+        # An outage that loses a response often fails the retry, too.  So after such a fault, one
+        # failure is allowed beyond the limit, until a command succeeds.
         if move.fault and self.bounds.failed_retry:
             no_long_downtime = move.fault.downtime <= self.bounds.shortest_downtime
             self.retry_may_fail = move.fault.takes_effect and no_long_downtime
@@ -329,9 +344,11 @@ class _Search:
                 return self._replay(path, error)
             self._enqueue_save_faults(before, after, path)
             identity = after.identity(self._number)
-            # Visit a state again only if `retry_may_fail` now allows more moves than before.
-            if identity in self._visited and self._visited[identity] >= after.retry_may_fail:
-                continue
+            if identity in self._visited:
+                # Visit a state again only if it has a new move now: the failure of a retry.
+                visited_with_failing_retry = self._visited[identity]
+                if visited_with_failing_retry or not after.retry_may_fail:
+                    continue
             if len(states) >= after.bounds.max_states:
                 self.exhausted = False
                 break
@@ -345,7 +362,9 @@ class _Search:
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
         """Enqueue the last move of `path` again, with each fault at each of its saves."""
         *earlier, move = path
-        for successful_saves in range(after.saves - len(move.saves)):
+        # `move.saves` plans the fault of each of the move's first saves, with None for a success.
+        unplanned_saves = after.saves - len(move.saves)
+        for successful_saves in range(unplanned_saves):
             for fault in filter(after.allows, SAVE_FAULTS):
                 saves = (*move.saves, *[None] * successful_saves, fault)
                 self._enqueue(before, (*earlier, evolve(move, saves=saves)))
@@ -353,6 +372,7 @@ class _Search:
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
         """Check that no state was changed in place, and that the controller settles from each."""
         for identity, (process, path) in states.items():
+            # Forks share the model.  If the identity differs now, a fork has changed that model.
             if process.identity(self._number) != identity:
                 message = "a later step changes the model in place: use `context.update`"
                 return self._replay(path, Broken(message))

@@ -60,7 +60,7 @@ def report_save(
     if fault is None or fault.takes_effect:
         environment.record_saved(record)
     if fault is None or fault.result == "crash":
-        return None
+        return None  # a crash is no error of the store
     environment.save_failed()
     error = StoreUnavailable if fault.result == "failed" else SaveUnknown
     return error(f"the save {fault.description}")
@@ -78,8 +78,10 @@ class RandomFaults:
 
     def for_save(self, faults: Sequence[CallFault]) -> CallFault | None:
         """Draw one of `faults` for a save, or None for a success."""
-        if self._crashes_often:  # this reveals the fields that are missing from the record
-            return self._draw([f for f in faults if f.downtime == QUICK_RESTART], 0.6)
+        if self._crashes_often:
+            # A restart loses every field that is missing from the record, so crashes reveal them.
+            quick_crashes = [fault for fault in faults if fault.downtime == QUICK_RESTART]
+            return self._draw(quick_crashes, rate=0.6)
         return self._draw(faults, self._save_rate)
 
     def for_command(self, faults: Sequence[CallFault]) -> CallFault | None:
@@ -105,4 +107,6 @@ def _weight(fault: CallFault) -> float:
     A fault that takes effect counts double, because most bugs need an effect that the controller
     does not know about.  The variants of a crash, one for each downtime, share one weight.
     """
-    return (2 if fault.takes_effect else 1) / (len(DOWNTIMES) if fault.result == "crash" else 1)
+    weight = 2 if fault.takes_effect else 1
+    variants = len(DOWNTIMES) if fault.result == "crash" else 1
+    return weight / variants

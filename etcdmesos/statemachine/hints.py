@@ -28,7 +28,8 @@ def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
 def accepts(function: Callable[..., Any], count: int) -> bool:
     """Return whether `function`, or its outermost decorator, accepts `count` arguments."""
     try:
-        inspect.signature(function, follow_wrapped=False, **_UNEVALUATED).bind(*range(count))
+        dummy_arguments = range(count)
+        inspect.signature(function, follow_wrapped=False, **_UNEVALUATED).bind(*dummy_arguments)
     except TypeError:
         return False
     except ValueError:
@@ -41,12 +42,14 @@ def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -
 
     Raises NameError if a name is in neither.
     """
+    # `typing` resolves only the annotations of an object, so make one with just this annotation.
     holder = types.SimpleNamespace(__annotations__={"it": annotation})
     return typing.get_type_hints(holder, scope, dict(names))["it"]
 
 
 def unaliased(kind: Any) -> Any:
     """Return the value of an alias from a `type` statement.  Other types are returned unchanged."""
+    # The class is recognized by its name, because `typing` has it only since Python 3.12.
     return unaliased(kind.__value__) if type(kind).__name__ == "TypeAliasType" else kind
 
 

@@ -104,7 +104,9 @@ class Loop(Generic[M, R]):
             return
         self._latest = step.model
         self.wake_at = step.wake_at
-        failure = None if step.save is None else (yield from self.store.save(step.save))
+        failure = None
+        if step.save is not None:
+            failure = yield from self.store.save(step.save)
         if failure is None:
             self.model = step.model
             yield from step.commands
@@ -113,19 +115,23 @@ class Loop(Generic[M, R]):
         self._on_step(event, before, step)
 
     def _with_missing_save(self, step: Step[M, Any]) -> Step[M, R]:
-        """Save a Durable model before its commands if the store may hold something else.
+        """Add a save to a step that sends commands, if the store may not hold the model's record.
 
-        The core saves only what a step changes, which excludes the fields that `start` has set.
+        The core saves only when a step changes the record.  Fields that the program set when it
+        built the first model are no such change, so commands could be sent before they are saved.
         """
         model = step.model
-        commands = step.commands
-        if not isinstance(model, Durable) or step.save is not None or model.save_at is not None:
+        if not isinstance(model, Durable):
             return step
-        sends_commands = any(not isinstance(command, Exit) for command in commands)
-        uses_store = any(isinstance(command, STORE_COMMANDS) for command in commands)
-        if not sends_commands or uses_store or not self.store.lacks(model.record):
+        saves_now_or_later = step.save is not None or model.save_at is not None
+        if saves_now_or_later:
             return step
-        return evolve(step, save=model.record)
+        sends_commands = any(not isinstance(command, Exit) for command in step.commands)
+        # A step that loads, deletes or renames the stored record must not overwrite it first.
+        uses_store = any(isinstance(command, STORE_COMMANDS) for command in step.commands)
+        if sends_commands and not uses_store and self.store.lacks(model.record):
+            return evolve(step, save=model.record)
+        return step
 
     def loaded(self, answer: R | StoreError | None) -> Event:
         """Remember the store's response to LoadRecord, and return the event for the core."""
@@ -183,8 +189,11 @@ def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) ->
     """
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
         problem = f"{_state_prefix(before)}the timer is set to a time in the past"
-    elif isinstance(event, CommandDone | CommandFailed | CommandUnknown) and (
-        event.command in step.commands and not isinstance(event.command, Exit)
+    elif (
+        isinstance(event, CommandDone | CommandFailed | CommandUnknown)
+        and event.command in step.commands
+        # An Exit whose step could not be saved is sent again on purpose, and ends the loop.
+        and not isinstance(event.command, Exit)
     ):
         result = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
         problem = (

@@ -53,7 +53,9 @@ class Numbering:
         if isinstance(value, CONSTANTS):
             return value
         # What pickle would store: constructor arguments, attributes, and the items of a container.
-        reduced = value.__reduce_ex__(4)
-        if isinstance(reduced, str):
+        reduced = value.__reduce_ex__(4)  # the pickle protocol
+        if isinstance(reduced, str):  # the name of a global
             return reduced
-        return self((reduced[1:3], [tuple(items or ()) for items in reduced[3:5]]))
+        arguments_and_attributes = reduced[1:3]
+        list_and_dict_items = [tuple(items or ()) for items in reduced[3:5]]
+        return self((arguments_and_attributes, list_and_dict_items))

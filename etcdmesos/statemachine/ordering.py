@@ -55,11 +55,12 @@ def blocks(queue: Iterable[Queued], command: Command) -> bool:
 
     A retry does not wait for its own lost attempt, because it does not matter which one acts last.
     """
-    return any(
-        entry.command.order_key == command.order_key
-        and not (entry.stage is Stage.IN_DOUBT and entry.command == command)
-        for entry in queue
-    )
+    for entry in queue:
+        if entry.command.order_key == command.order_key:
+            is_own_lost_attempt = entry.stage is Stage.IN_DOUBT and entry.command == command
+            if not is_own_lost_attempt:
+                return True
+    return False
 
 
 def advance_queue(queue: Queue, event: Event, now: float) -> Queue:
@@ -67,19 +68,20 @@ def advance_queue(queue: Queue, event: Event, now: float) -> Queue:
 
     A command with an unknown outcome stays in doubt, and holds its key, for its `longest_delay`.
     """
-    completed = request_completed_by(
-        (Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event
-    )
+    sent = (Asked(command=entry.command) for entry in queue if entry.stage is Stage.SENT)
+    completed = request_completed_by(sent, event)
     remaining = []
     for entry in queue:
-        if (
+        has_just_completed = (
             completed is not None
             and entry.stage is Stage.SENT
             and entry.command == completed.command
-        ):
+        )
+        if has_just_completed:
             if not isinstance(event, CommandUnknown):
-                continue
+                continue  # its outcome is known, so it leaves the queue
             entry = evolve(entry, stage=Stage.IN_DOUBT)
+        # An entry has no deadline yet if it has just timed out, or was loaded after a restart.
         if entry.stage is Stage.IN_DOUBT and entry.until == math.inf:
             entry = evolve(entry, until=now + entry.command.longest_delay)
         if now < entry.until:
@@ -92,7 +94,7 @@ def dispatch_in_order(
 ) -> tuple[Queue, tuple[Command, ...]]:
     """Add a step's commands to the queue.  Return the new queue, and the commands to send now."""
     added = (
-        Queued(command, Stage.WAITING, state)
+        Queued(command, Stage.WAITING, requested_in=state)
         for command in commands
         if command.order_key is not None
     )
@@ -103,4 +105,5 @@ def dispatch_in_order(
             entry = evolve(entry, stage=Stage.SENT)
             sent.append(entry.command)
         ahead.append(entry)
-    return tuple(ahead), (*sent, *(command for command in commands if command.order_key is None))
+    unordered = (command for command in commands if command.order_key is None)
+    return tuple(ahead), (*sent, *unordered)

@@ -57,6 +57,7 @@ def picture(definition: Definition) -> str:
         title=f"title: {definition.name}",  # Mermaid parses the front matter as YAML
     )
     for transition in definition.transitions:
+        # Only changes of state are drawn, so leave out an arrow from a state to itself.
         sources: list[str | Enum | State] = [s for s in transition.source if s != transition.dest]
         if transition.dest is not None and sources:
             machine.add_transition(
@@ -149,7 +150,8 @@ def _effect(row: Transition) -> str:
     """Format a transition as `[conditions] actions → next state`."""
     conditions = f"[{', '.join(row.conditions)}] " if row.conditions else ""
     dest = f" → **{row.dest}**" if row.dest else ""
-    return f"{conditions}{', '.join(row.before) or 'reconcile'}{dest}"
+    actions = ", ".join(row.before) or "reconcile"  # the `reconcile` actions run in any case
+    return f"{conditions}{actions}{dest}"
 
 
 def _states(definition: Definition, states: tuple[str, ...]) -> str:

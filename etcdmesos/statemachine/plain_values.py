@@ -41,12 +41,13 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
     in error messages.
     """
     origin, arguments = _origin_and_arguments(kind)
-    if origin in (typing.Union, types.UnionType):
+    if origin in (typing.Union, types.UnionType):  # only `X | None` is supported
         [value_type] = [argument for argument in arguments if argument is not type(None)]
         return None if data is None else from_json_data(value_type, data, where)
     if origin is tuple:
         items = _require_type(list, data, where)
-        item_types = arguments[:1] * len(items) if arguments[1:] == (...,) else arguments
+        has_any_length = arguments[1:] == (...,)  # as in tuple[int, ...]
+        item_types = (arguments[0],) * len(items) if has_any_length else arguments
         if len(item_types) != len(items):
             raise ValueError(
                 f"{where or 'it'} must have {len(item_types)} values, not {len(items)}"
@@ -54,7 +55,7 @@ def from_json_data(kind: Any, data: Any, where: str = "") -> Any:
         return tuple(
             from_json_data(kind, item, where) for kind, item in zip(item_types, items, strict=True)
         )
-    if origin is not None:
+    if origin is not None:  # the only other generic type is a mapping with str keys
         pairs = _require_type(dict, data, where).items()
         return {key: from_json_data(arguments[1], item, where) for key, item in pairs}
     if attrs.has(kind):

@@ -71,7 +71,8 @@ def _load_time(data: str, _kind: Any) -> datetime:
         return time
     local = time.replace(tzinfo=ZoneInfo(zone))
     # An hour occurs twice when the clocks go back.  The stored offset tells which one is meant.
-    return local.replace(fold=int(local.utcoffset() != time.utcoffset()))
+    is_second_occurrence = local.utcoffset() != time.utcoffset()
+    return local.replace(fold=int(is_second_occurrence))
 
 
 def _is_named_tuple(kind: Any) -> bool:
@@ -96,7 +97,8 @@ def _named_tuple_loader(kind: Any, converter: Converter) -> Callable[[Any, Any],
 
 def _is_array(kind: Any) -> bool:
     """Return whether `kind` is a list, a set, or a tuple of any length."""
-    return typing.get_origin(kind) in (list, set, frozenset) or ... in typing.get_args(kind)
+    is_tuple_of_any_length = ... in typing.get_args(kind)  # as in tuple[int, ...]
+    return typing.get_origin(kind) in (list, set, frozenset) or is_tuple_of_any_length
 
 
 def _array_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:

@@ -58,6 +58,7 @@ class RecordFile:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(self._path)
+            # The rename is durable only when the folder has been synced, too.
             folder = os.open(self._path.parent, os.O_RDONLY)
             try:
                 os.fsync(folder)

@@ -42,7 +42,8 @@ def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) ->
     """
     saved = field_types(model, model.on_record)
     ordered = [kind for kind in commands if getattr(kind, "order_key", None) is not None]
-    for owner, fields in ((model, saved), *((kind, field_types(kind)) for kind in ordered)):
+    fields_by_class = [(model, saved), *((kind, field_types(kind)) for kind in ordered)]
+    for owner, fields in fields_by_class:
         for name, kind in fields.items():
             for unsupported in _unsupported_types(kind):
                 message = f"{owner.__name__}.{name} cannot be saved: unsupported type"
@@ -72,7 +73,8 @@ def _attribute_type(kind: type, name: str) -> Any:
         if attribute.name == name and not attribute.inherited
     )
     nested_classes = {key: value for key, value in vars(owner).items() if isinstance(value, type)}
-    return resolved(field.type or Any, getattr(getmodule(owner), "__dict__", {}), nested_classes)
+    module_globals = getattr(getmodule(owner), "__dict__", {})
+    return resolved(field.type or Any, module_globals, nested_classes)
 
 
 def _field_names(kind: Any) -> Iterable[str] | None:
@@ -89,15 +91,21 @@ def _unsupported_types(kind: Any, enclosing: tuple[Any, ...] = ()) -> Iterator[A
 
     `enclosing` are the types that contain `kind`.  They stop the search in a recursive type.
     """
-    parts = () if kind in enclosing else _component_types(unaliased(kind))
+    if kind in enclosing:
+        return
+    parts = _component_types(unaliased(kind))
     if parts is None:
         yield kind
-    for part in parts or ():
+        return
+    for part in parts:
         yield from _unsupported_types(part, (*enclosing, kind))
 
 
 def _component_types(kind: Any) -> Iterable[Any] | None:
-    """Return the types that `kind` consists of, or None if `kind` itself is not supported."""
+    """Return the types that `kind` consists of, or None if `kind` itself is not supported.
+
+    The result is empty for a supported type that has no parts, such as `int`.
+    """
     origin = typing.get_origin(kind)
     arguments = typing.get_args(kind)
     if len(alternatives(kind)) > 1:
@@ -107,12 +115,10 @@ def _component_types(kind: Any) -> Iterable[Any] | None:
     if origin is typing.Literal:
         return () if all(type(argument) in SCALARS for argument in arguments) else None
     if origin is not None:
-        supported = origin in CONTAINERS or is_mapping(kind)
-        return (
-            [argument for argument in arguments if argument is not ...]
-            if supported and arguments
-            else None
-        )
+        is_supported_container = origin in CONTAINERS or is_mapping(kind)
+        if not is_supported_container or not arguments:
+            return None
+        return [argument for argument in arguments if argument is not ...]
     if isinstance(kind, typing.NewType):
         return (kind.__supertype__,)
     if not isinstance(kind, type):
@@ -121,8 +127,9 @@ def _component_types(kind: Any) -> Iterable[Any] | None:
         return field_types(kind).values()
     if issubclass(kind, enum.Enum):
         return () if all(type(member.value) in SCALARS for member in kind) else None
-    known = kind.__name__ in OTHER_SUPPORTED_CLASSES.get(kind.__module__.partition(".")[0], ())
-    return () if known or kind in SCALARS else None
+    package = kind.__module__.partition(".")[0]
+    is_supported_class = kind.__name__ in OTHER_SUPPORTED_CLASSES.get(package, ())
+    return () if is_supported_class or kind in SCALARS else None
 
 
 def is_mapping(kind: Any) -> bool:

@@ -150,7 +150,8 @@ class BaseRuntime(Generic[M, R]):
     def _log_save(self, error: str) -> None:
         """Log a save error, or the recovery from one, only when it changes.
 
-        Saves are retried every second, and the log may be on a full disk.
+        `error` is "" if the last save succeeded.  A failed save is retried every second, and a
+        line for each attempt would flood a log that may be on the same full disk.
         """
         if error == self._logged_save_error:
             return
@@ -233,6 +234,7 @@ class Runtime(BaseRuntime[M, R]):
         while True:
             remaining = max(0.0, wake_at - self._clock())
             try:
+                # System timers do not accept an infinite wait, so a long one is split into parts.
                 return self._events.get(timeout=min(remaining, LONGEST_WAIT))
             except queue.Empty:
                 if remaining <= LONGEST_WAIT:

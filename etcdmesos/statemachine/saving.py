@@ -41,8 +41,11 @@ class StoreView(Generic[R]):
         """Why the last save failed, or "" if it succeeded."""
 
     def lacks(self, record: object) -> bool:
-        """Return whether the store may not hold `record`.  False if the core has erased it."""
-        return not self._erased and (record not in self.known or bool(self._uncertain))
+        """Return whether `record` has to be saved, because the store may hold something else."""
+        if self._erased:
+            return False  # the core has removed the record on purpose, and a save would recreate it
+        has_unconfirmed_saves = bool(self._uncertain)
+        return record not in self.known or has_unconfirmed_saves
 
     def confirm(self, record: R | None, *, erased: bool = False) -> None:
         """Remember that the store holds `record`."""
@@ -55,7 +58,9 @@ class StoreView(Generic[R]):
         """Save `record`, and return the error if that fails."""
         error = yield from self._try_save(record)
         if isinstance(error, SaveConflict) and self._uncertain and not self._must_read:
-            self._must_read = True  # an uncertain save may have arrived since the last read
+            # The conflict may be with an earlier save of ours, whose response was lost and which
+            # has arrived since the last read.  Read the store to find out, and try again.
+            self._must_read = True
             error = yield from self._try_save(record)
         self.last_error = str(error or "")
         return error
@@ -70,7 +75,8 @@ class StoreView(Generic[R]):
             stored = yield Read()
             if isinstance(stored, StoreError):
                 return stored
-            # The read has renewed the store's version, so the store cannot detect a conflict.
+            # The store compares versions, and the read has just updated the one it expects.  Our
+            # save would now overwrite another process's record unnoticed, so compare the contents.
             if _comparable(stored) not in map(_comparable, (*self.known, *self._uncertain)):
                 return SaveConflict("another process has changed the record: restart this one")
             self._must_read = False
@@ -79,8 +85,9 @@ class StoreView(Generic[R]):
             self.confirm(record)
         elif isinstance(error, SaveUnknown):
             self._uncertain = (*(other for other in self._uncertain if other != record), record)
-            # Without a known record, a read could not tell the old record from another process's.
-            # The read then waits until a save conflicts, which proves that the old record is gone.
+            # Read before the next save, but only if we know the last confirmed record.  Otherwise
+            # we would mistake the record that was there at our start for another process's.  In
+            # that case `save` reads only after a conflict, which proves that this record is gone.
             self._must_read = bool(self.known)
         return error
 

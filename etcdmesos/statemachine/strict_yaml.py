@@ -38,8 +38,9 @@ def _load_json(text: str, origin: str) -> Any:
     """Parse JSON, and reject duplicate keys.  Raises BadChart."""
 
     def reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        for key, _ in pairs:
-            if [name for name, _ in pairs].count(key) > 1:
+        keys = [key for key, _ in pairs]
+        for key in keys:
+            if keys.count(key) > 1:
                 raise BadChart(f"{origin}: '{key}' twice")
         return dict(pairs)
 
@@ -70,8 +71,10 @@ def _load_yaml(text: str, origin: str) -> Any:
             return super().construct_mapping(node, deep)
 
         def construct_located(self, node: yaml.MappingNode) -> Generator[Located, None, None]:
+            """Build a mapping that knows its line numbers, which PyYAML counts from 0."""
             lines = {str(key.value): key.start_mark.line + 1 for key, _ in node.value}
-            yield (data := Located(line=node.start_mark.line + 1, lines=lines))
+            data = Located(line=node.start_mark.line + 1, lines=lines)
+            yield data  # PyYAML takes the empty object first, so that aliases can refer to it
             data.update(self.construct_mapping(node))
 
     # As in YAML 1.2, read yes, no, on and off as strings, because they are good names for states.

@@ -64,7 +64,7 @@ def faulty_world(
     """
 
     class FaultyWorld(World):
-        pass
+        pass  # `configure` sets class attributes, so each controller needs a class of its own
 
     FaultyWorld.configure(controller, start, settled, answers, environment)
     FaultyWorld.coverage = FaultyWorld._coverage
@@ -91,7 +91,7 @@ class _ReportingTestCase:
 
     def __get__(self, _instance: object, world: type[World]) -> Any:
         case: Any = super(World, world).TestCase
-        if "tearDown" not in vars(case):
+        if "tearDown" not in vars(case):  # hypothesis caches the class, so adapt it only once
             case.tearDown = lambda _: world._coverage.log("faulty_world")
             # The explain phase varies seeds, which takes minutes and explains nothing.
             phases = set(case.settings.phases) - {Phase.explain}
@@ -110,15 +110,18 @@ class World(VirtualProcess, RuleBasedStateMachine):
     _can_start_over: ClassVar[bool] = True
 
     def __init_subclass__(cls) -> None:
-        """Skip `short_runs` if it would bypass a replaced rule, or undo the subclass's setup."""
+        """Turn off `short_runs` for a subclass that has its own setup, or replaces a rule.
+
+        `short_runs` resets the process between runs, which would undo the setup.  It also injects
+        faults without calling the rules, so it would bypass the replacement.
+        """
         super().__init_subclass__()
         cls._passed_short_runs = deque(maxlen=100)
         for name, member in getmembers_static(cls):
             built_in = vars(World).get(name)
             sets_up = name == "__init__" or hasattr(member, "hypothesis_stateful_initialize_rule")
-            if member is not built_in and (
-                sets_up or hasattr(built_in, "hypothesis_stateful_rule")
-            ):
+            replaces_rule = hasattr(built_in, "hypothesis_stateful_rule")
+            if member is not built_in and (sets_up or replaces_rule):
                 cls._can_start_over = False
 
     def __init__(self) -> None:
@@ -133,8 +136,9 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def _start_over(self) -> None:
         """Begin a new run, in which a subclass's attributes have their defaults again."""
         for name in list(vars(self)):
-            if hasattr(type(self), name) and not hasattr(World, name):
-                delattr(self, name)
+            has_default_in_subclass = hasattr(type(self), name) and not hasattr(World, name)
+            if has_default_in_subclass:
+                delattr(self, name)  # the class attribute is then visible again
         self._may_settle_at = FEWEST_STEPS
         self._reset_run()
         self._start()
@@ -145,10 +149,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
             note(self._transcript)
 
     def take(self, event: Event) -> None:
-        """Process `event`, then fail each command whose failure the controller would misread.
+        """Process `event`, then provoke any mix-up of outcomes that has become possible.
 
-        The controller would take such a failure for the outcome of another command.  Random choice
-        seldom picks the right command, state and kind of failure together.
+        If the new state would mistake the failure of a command in progress for the outcome of
+        another command, that failure is injected at once, so that the test reports it.  Random
+        choice would seldom pick the right command, state and kind of failure together.
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
@@ -168,7 +173,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
         return self._random_faults.for_save(SAVE_FAULTS) if self._random_faults else None
 
     def end_in(self, event: Event, asked_while: str) -> None:
-        """Deliver the outcome of a command after `forget`, which returns `asked_while`."""
+        """Deliver `event`, which completes a command, for a subclass that does so in its own rule.
+
+        First call `forget` for the command.  It returns the state that requested the command,
+        which you pass as `asked_while`.
+        """
         if isinstance(event, OUTCOMES):
             self._deliver(event, event.command, asked_while)
         else:
@@ -188,9 +197,10 @@ class World(VirtualProcess, RuleBasedStateMachine):
         seed=st.integers(0, 1 << 16), events=st.runner().flatmap(attrgetter("_event_lists"))
     )
     def short_runs(self, seed: int, events: list[Event]) -> None:
-        """Run the job several times, and draw a fault for each command and save.
+        """Run the controller from its start several times, with random faults throughout.
 
-        The other rules seldom hit a short job, because any of them may finish it.
+        A controller that needs only a few steps often finishes before the other rules have
+        injected a fault.  Here, each command and each save may get one.
         """
         if not self._can_start_over or (seed, events) in self._passed_short_runs:
             return
@@ -255,14 +265,15 @@ class World(VirtualProcess, RuleBasedStateMachine):
 
     @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
     def work_goes_on(self, seed: int, steps: int) -> None:
-        """Take random steps without a fault.  The other rules seldom get far in a long job."""
+        """Take random steps without a fault, to reach states that are many steps from the start."""
         self._random_walk(Random(seed), steps, [])  # noqa: S311 - not a secret
 
     def _random_walk(self, random: Random, steps: int, events: list[Event]) -> None:
         """Take up to `steps` random steps, and deliver some of `events` on the way.
 
-        Many walks give timers and outside events a low weight, so that they seldom cut the job
-        short.
+        Each step is a weighted choice among all that can happen next.  Many walks give timers and
+        outside events a low weight, because these often interrupt the controller's work before it
+        gets far.
         """
         event_weight = random.choice((0.02, 0.2, 0.5))
         timer_weight = random.choice((0.02, 0.02, 1.0))
@@ -279,13 +290,18 @@ class World(VirtualProcess, RuleBasedStateMachine):
                 moves[lambda: self.hear(events.pop(0))] = event_weight
             if (wake_at := self._next_timer) is not None:
                 moves[partial(self.wake, wake_at)] = timer_weight if self.under_way else 1
-            elif not self.under_way and not self._is_settled() and random.random() < 0.5:
-                return  # an outside event could hide that the controller hangs
+            elif not self.under_way and not self._job_is_done() and random.random() < 0.5:
+                # The controller hangs: it is not done, and has no command and no timer.  Stop half
+                # of these walks, because a further outside event could revive it and hide the bug.
+                return
             if not moves:
                 return
             if self._random_faults and not self.under_way:
-                moves[partial(self._crash, random.choice(DOWNTIMES))] = sum(moves.values()) / 3
-            random.choices(list(moves), list(moves.values()))[0]()
+                # There is no command that could draw a crash, so crash in a quarter of these steps.
+                crash = partial(self._crash, random.choice(DOWNTIMES))
+                moves[crash] = sum(moves.values()) / 3
+            [move] = random.choices(list(moves), weights=list(moves.values()))
+            move()
 
     def _finish_command(self, command: Command) -> None:
         """Complete `command`, with a random fault if this run draws faults."""
@@ -341,4 +357,4 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """
         own_rule = getattr(self.recover, "hypothesis_stateful_rule", None)
         conditions = own_rule.preconditions if own_rule else ()
-        return accepts(self.recover, 0) and all(holds(self) for holds in conditions)
+        return accepts(self.recover, count=0) and all(holds(self) for holds in conditions)

@@ -162,6 +162,7 @@ def execute_to_event(
     except expected as error:
         error_type: type[Exception] = type(error)
         reason = " ".join(str(error).split()) or type(error).__name__
+        # `certain` means that the error certainly occurred before anything was changed.
         safe_to_call_failed = harmless or getattr(error, "certain", False)
     except (Exception, SystemExit) as error:  # a program's main() may call sys.exit()
         error_type = Exception
@@ -262,7 +263,7 @@ def result_event(command: Command, result: object) -> Event:
     """
     if isinstance(result, Event):
         return result
-    if result or result is False:
+    if result or result is False:  # False is empty too, but probably meant to report a failure
         raise TypeError(
             f"{type(command).__name__} returned {result!r}, which is not an event:"
             " return None for success, a CommandFailed, or an observation"

@@ -20,11 +20,12 @@ class Transcript:
     @property
     def steps(self) -> tuple[str, ...]:
         """Return the text of each step: its number, its time, and a line for each consequence."""
-        return tuple(
-            f"{number:3}. {now:4g} s  "
-            + f"\n{'':15}".join(" ".join(map(str, words)) for words in lines)
-            for number, (now, lines) in enumerate(self._steps, 1)
-        )
+        indent = " " * 15
+        texts = []
+        for number, (now, lines) in enumerate(self._steps, 1):
+            body = f"\n{indent}".join(" ".join(map(str, words)) for words in lines)
+            texts.append(f"{number:3}. {now:4g} s  {body}")
+        return tuple(texts)
 
     def __len__(self) -> int:
         return len(self._steps)

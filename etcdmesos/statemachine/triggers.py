@@ -67,6 +67,7 @@ def check_events(
     for name in definition.events:
         if name not in known:
             message = f"unknown event {name}: the controller has no class for it"
+            # Suggest a known event whose name differs only in its underscores.
             for other in known:
                 if other.replace("_", "") == name.replace("_", ""):
                     message = f"unknown event {name}: did you mean {other}?"
@@ -106,21 +107,24 @@ def _bind_function(
     try.
     """
     parameter = _second_parameter(function)
-    decorator_may_supply = parameter is not None and accepts(function, 1)
-    if parameter is None or (decorator_may_supply and not accepts(function, 2)):
+    if parameter is None:
         return function
+    # If a function with two parameters can be called with one argument, a decorator wraps it.
+    decorator_may_supply = accepts(function, count=1)
+    if decorator_may_supply and not accepts(function, count=2):
+        return function  # the decorator takes only the context, and adds the second argument itself
     try:
         declared = _declared_type(function, parameter, classes_by_name)
     except NameError as error:
         if decorator_may_supply:
-            return _with_event_if_needed(function, likely=False)
+            return _with_event_if_needed(function, try_event_first=False)
         message = f"the event type of {name} cannot be resolved: {error}"
         raise BadChart(f"{definition.origin}: {message}; import it at run time") from error
     if decorator_may_supply and not _includes_events(declared):
-        return _with_event_if_needed(function, likely=parameter.name.endswith("event"))
+        return _with_event_if_needed(function, try_event_first=parameter.name.endswith("event"))
     _check_uses(definition, name, declared)
     if decorator_may_supply:
-        return _with_event_if_needed(function, likely=True)
+        return _with_event_if_needed(function, try_event_first=True)
     return _with_event(function)
 
 
@@ -129,8 +133,8 @@ def _second_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:
     if len(all_parameters := parameters(function)) < 2:
         return None
     second = all_parameters[1]
-    required = second.default is second.empty and second.kind <= second.POSITIONAL_OR_KEYWORD
-    return second if required else None
+    is_positional = second.kind in (second.POSITIONAL_ONLY, second.POSITIONAL_OR_KEYWORD)
+    return second if is_positional and second.default is second.empty else None
 
 
 def _declared_type(
@@ -172,6 +176,7 @@ def _triggers_of(declared: Any) -> Iterator[str]:
         if event_class not in OUTCOMES:
             yield from map(event_name, _class_and_subclasses(event_class))
             continue
+        # CommandDone[Fence] stands for `fence_done`, and a bare CommandDone for any success.
         (command_type,) = typing.get_args(alternative) or (Command,)
         for command in alternatives(Command if command_type is Any else command_type):
             yield from (
@@ -195,15 +200,17 @@ def _with_event(function: Callable[..., Any]) -> Callable[[Any], Any]:
     return call
 
 
-def _with_event_if_needed(function: Callable[..., Any], *, likely: bool) -> Callable[[Any], Any]:
+def _with_event_if_needed(
+    function: Callable[..., Any], *, try_event_first: bool
+) -> Callable[[Any], Any]:
     """Bind a function whose decorator takes `*args`, and so may or may not need the event.
 
-    No signature tells which, so the call with the event is tried first if `likely` is true.  If
-    Python rejects the arguments of the first call, the function's body has not run, and the other
-    call is made.
+    No signature tells which, so the result tries one call, with the event if `try_event_first` is
+    true.  If Python rejects its arguments, the function's body has not run, and it is safe to make
+    the other call.
     """
     with_event = _with_event(function)
-    first, second = (with_event, function) if likely else (function, with_event)
+    first, second = (with_event, function) if try_event_first else (function, with_event)
     name = getattr(getattr(function, "func", function), "__qualname__", "")  # `func` of a partial
 
     @wraps(function)
@@ -211,7 +218,9 @@ def _with_event_if_needed(function: Callable[..., Any], *, likely: bool) -> Call
         try:
             return first(context)
         except TypeError as error:
-            if not str(error).startswith(f"{name}() "):
+            # Python's message for wrong arguments starts with the name: "f() takes 1 positional…".
+            arguments_rejected = str(error).startswith(f"{name}() ")
+            if not arguments_rejected:
                 raise
             return second(context)
 

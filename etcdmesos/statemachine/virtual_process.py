@@ -149,7 +149,9 @@ class VirtualProcess:
 
     def _restart(self, downtime: float) -> None:
         """Start a new process after `downtime` seconds.  The old process's commands are lost."""
-        self._lose_all_commands()  # their delay counts from the crash
+        # Do this before the clock advances: the time in which a lost command can still take effect
+        # counts from the crash.
+        self._lose_all_commands()
         if downtime:
             self._transcript.then(f"it is down for {downtime:g} s")
             self._advance(self.now + downtime)
@@ -157,7 +159,10 @@ class VirtualProcess:
 
     def wake(self, at: float) -> None:
         """Fire the timer at the requested time, or now if that has passed."""
-        self.wakes_at_once = self.wakes_at_once + 1 if at <= self.now else 0
+        if at <= self.now:
+            self.wakes_at_once += 1  # counts consecutive timers that fire with no time passing
+        else:
+            self.wakes_at_once = 0
         if self.wakes_at_once > MOST_AT_ONCE:
             raise Broken(f"while {self.state}, the timer keeps firing with no delay")
         self._advance(max(self.now, at))
@@ -178,7 +183,7 @@ class VirtualProcess:
 
     def _happen(self, name: str) -> None:
         """Call one of the environment's `happens` methods, and deliver the events it returns."""
-        self._happenings[name] -= 1
+        self._happenings[name] -= 1  # how many more times it may be called
         self._transcript.step(self.now, name.replace("_", " "))
         loop = self.loop
         for event in as_events(getattr(self._environment, name)()):
@@ -188,10 +193,12 @@ class VirtualProcess:
 
     def _can_respond_late(self, command: Command) -> bool:
         """Return whether `command` can take effect now, and be reported later or never."""
-        has_environment = type(self).make_environment is not None
-        return (
-            has_environment and not self._is_local(command) and self._held_response(command) is None
-        )
+        if type(self).make_environment is None:
+            return False  # without an environment, a command has no effect apart from its response
+        if self._is_local(command):
+            return False
+        has_taken_effect = self._held_response(command) is not None
+        return not has_taken_effect
 
     def _take_effect(self, command: Command) -> None:
         """Apply a command in progress to the environment, and hold back its response."""
@@ -203,7 +210,7 @@ class VirtualProcess:
         """Apply a command that timed out or outlived its process.  No event reports this."""
         command, _ = self._delayed.pop(index)
         self._transcript.step(self.now, "the earlier", command, "takes effect after all")
-        as_events(self._environment.carry_out(command))
+        as_events(self._environment.carry_out(command))  # a generator runs only if it is consumed
         self._check_environment()
 
     def end(self, command: Command, how: str) -> None:
@@ -217,15 +224,19 @@ class VirtualProcess:
         else:
             wanted = FAILS if how == "failed" else REQUEST_LOST
             faults = self._faults_of(command)
+            # The wanted fault may be impossible.  For example, a local command is never lost.
             self._inject(command, wanted if wanted in faults else faults[0])
 
     def _faults_of(self, command: Command) -> list[CallFault]:
         """Return the faults that can still hit a command in progress."""
         faults = command_faults(local=self._is_local(command))
         if self._held_response(command) is not None:
+            # The command has taken effect already, so it can neither fail nor take effect again.
             return [fault for fault in faults if fault != FAILS and not fault.takes_effect]
-        has_environment = type(self).make_environment is not None
-        return [fault for fault in faults if has_environment or not fault.takes_effect]
+        if type(self).make_environment is None:
+            # There is nothing to take effect on, so those faults would only repeat the others.
+            return [fault for fault in faults if not fault.takes_effect]
+        return list(faults)
 
     def _inject(self, command: Command, fault: CallFault) -> None:
         """Apply `fault` to a command in progress: crash the process, or deliver the failure."""
@@ -238,23 +249,30 @@ class VirtualProcess:
         if fault.result == "unknown":
             self._lose_track(command)
         self.failed.append((command, self.now))
-        self._deliver(fault.outcome(command), command, self.forget(command))
+        sent_in = self.forget(command)
+        self._deliver(fault.outcome(command), command, sent_in)
 
     def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
-        """Complete all commands, oldest first, and fire timers until the controller has settled."""
+        """Run without faults until the controller has settled, or raise Broken if it never does.
+
+        It has settled when its job is done and no command is in progress.  Commands succeed, oldest
+        first, and the timer fires when there are none.  `known_to_settle` lets a search stop early,
+        in a state that it has checked before.
+        """
         self._transcript.step(self.now, "faults stop")
         for _ in range(MOST_STEPS):
             if known_to_settle():
                 return
             if self.under_way:
                 self.end(self.under_way[0], "done")
-            elif self._is_settled():
+            elif self._job_is_done():
                 return
             elif self._next_timer is not None:
                 self.wake(self._next_timer)
             else:
                 raise Broken(f"waits forever while {self.state}")
-        if self.under_way and self._is_settled():
+        if self.under_way and self._job_is_done():
+            # The controller has reached its goal, but keeps sending commands without a pause.
             message = (
                 f"does not settle: {self.under_way[0]} or another command is always in progress"
             )
@@ -282,7 +300,9 @@ class VirtualProcess:
             if self.loop is loop:  # otherwise the process has restarted, and the event is lost
                 self._deliver(event, command, sent_in)
         request = find_request(getattr(self.loop.model, "commands_asked", ()), command)
-        if event and request and request.under_way and command not in self.under_way:
+        controller_still_waits = request is not None and request.under_way
+        was_sent_again = command in self.under_way
+        if event and controller_still_waits and not was_sent_again:
             command_class = type(command).__name__
             event_class = type(event).__name__
             advice = f"set `ends = {command_class}` in its class"
@@ -293,7 +313,8 @@ class VirtualProcess:
     def _observe(self, event: Event) -> None:
         """Deliver an outside event, which may also complete a command in progress.
 
-        Such a command may still take effect later.
+        The controller then considers that command finished.  But the event did not come from the
+        command, which may therefore still take effect later.
         """
         request = request_completed_by(getattr(self.loop.model, "commands_asked", ()), event)
         if request is not None and request.command in self.under_way:
@@ -337,16 +358,17 @@ class VirtualProcess:
     def _advance(self, now: float) -> None:
         """Set the clock.  Forget earlier failures, and lost commands that can no longer act."""
         self.now = now
-        self.failed = [entry for entry in self.failed if entry[1] == now]
-        self._delayed = [entry for entry in self._delayed if entry[1] > now]
+        self.failed = [(command, at) for command, at in self.failed if at == now]
+        self._delayed = [(command, until) for command, until in self._delayed if until > now]
 
     # The loop
 
     def _new_loop(self, model: Any) -> Loop[Any, Any]:
-        return Loop(self._checked_step, model, self.check, self.fail)
+        return Loop(self._checked_step, model, on_step=self.check, on_error=self.fail)
 
     def _checked_step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
         """Take a step with the testers' checks, and add it to the coverage and the transcript."""
+        # The transcript already has a line for a timer, a success or a timeout.
         if not isinstance(event, TimerFired | CommandDone | CommandUnknown):
             self._transcript.then("receives", event)
         step = self._coverage.step(self.controller, model, event, now)
@@ -355,16 +377,20 @@ class VirtualProcess:
         return step
 
     def take(self, event: Event) -> None:
-        """Process an event as the real runtime does."""
+        """Process an event as the real runtime does, and then whatever follows it at once.
+
+        That is a restart if the process has died, or else the loop's next urgent event, or else the
+        outcome of a command that the environment declares `instant`.
+        """
         turn = self.loop.take(event, self.now)
         response = None
         try:
             while True:
                 response = self.do(turn.send(response))
         except StopIteration:
-            downtime = None
+            downtime = None  # the process has survived the step
         except _Killed as killed:
-            (downtime,) = killed.args
+            downtime = killed.downtime
         instant_commands = [
             command for command in self.under_way if isinstance(command, self._environment.instant)
         ]
@@ -389,15 +415,17 @@ class VirtualProcess:
             self.loop.urgent.append(self.loop.loaded(self.record))
         elif isinstance(asked, DeleteRecord | PutRecordAside):
             self.record = None
-            self.loop.erased(asked, None if isinstance(asked, DeleteRecord) else "aside")
+            new_name = None if isinstance(asked, DeleteRecord) else "aside"
+            self.loop.erased(asked, new_name)
         elif not isinstance(asked, Exit):
             self.submit(asked)
-        elif not self._is_settled():
+        elif not self._job_is_done():
+            # The process exits before its job is done, so a supervisor starts it again.
             self._exits_in_a_row += 1
             if self._exits_in_a_row > MOST_AT_ONCE:
                 raise Broken(f"while {self.state}, every new process exits before it has settled")
             self._transcript.then("its supervisor restarts the process")
-            raise _Killed(0.0)
+            raise _Killed(downtime=0.0)
         return None
 
     def _save_record(self, record: Any) -> StoreError | None:
@@ -409,7 +437,7 @@ class VirtualProcess:
         self.unsaved = error is not None
         if fault and fault.result == "crash":
             self._transcript.then("the process crashes after the save, and restarts")
-            raise _Killed(fault.downtime)
+            raise _Killed(downtime=fault.downtime)
         return error
 
     def _next_save_fault(self) -> CallFault | None:
@@ -424,6 +452,7 @@ class VirtualProcess:
             raise Broken(f"{command} was sent although the record was not saved")
         if command in self.under_way:
             raise Broken(f"{command} is requested again while it is in progress")
+        # The model schedules the retries of a Paced command itself, and may choose no delay.
         if not isinstance(command, Paced) and (command, self.now) in self.failed:
             raise Broken(f"{command} failed and is requested again with no delay")
         for other in self.under_way:
@@ -446,7 +475,8 @@ class VirtualProcess:
             for first, second, third in zip(
                 commands, *map(_asked_commands, later_steps), strict=False
             ):
-                if type(first) is type(second) is type(third) and first != second != third != first:
+                same_class = type(first) is type(second) is type(third)
+                if same_class and first != second and second != third and third != first:
                     problem = f"{first} becomes {second} a moment later, so both would be sent"
                     raise Broken(f"{problem}: a command must not contain the current time")
 
@@ -457,14 +487,18 @@ class VirtualProcess:
     def _check_environment(self) -> None:
         environment.check(self._environment, self.loop.model)
 
-    def _is_settled(self) -> bool:
+    def _job_is_done(self) -> bool:
         """Return whether both the test's `settled` and the environment consider the job done."""
         model = self.loop.model
         return type(self).settled(model) and self._environment.settled(model)
 
 
 class _Killed(Exception):
-    """The process exits or crashes at this point.  The argument is its downtime in seconds."""
+    """The process exits or crashes at this point, and restarts after `downtime` seconds."""
+
+    def __init__(self, downtime: float) -> None:
+        super().__init__(downtime)
+        self.downtime = downtime
 
 
 def _asked_commands(step: Step[Any, Any]) -> list[Command]:
