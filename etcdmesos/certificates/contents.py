@@ -57,7 +57,10 @@ class CertificateContents:
 def client_contents(
     name: str, now: float, lifetime: float, *, as_user: bool = False
 ) -> CertificateContents:
-    """Return the contents of a client-only certificate.  Raises BadUsage for an invalid name."""
+    """Return the contents of a client-only certificate.  Raises BadUsage for an invalid name.
+
+    With `as_user`, `name` also becomes the common name, which etcd treats as the name of a user.
+    """
     if not name.isprintable() or not 0 < len(name.strip()) <= MAX_NAME_LENGTH or "/" in name:
         raise BadUsage(
             f"'{name:.80}' is not a valid certificate name: use 1 to {MAX_NAME_LENGTH} letters"
@@ -114,7 +117,8 @@ def member_contents(
 def scheduler_contents(*, hosts: Iterable[str], now: float, lifetime: float) -> CertificateContents:
     """Return the contents of the certificate for the admin interface, served at `hosts`.
 
-    It lacks `members_name`, so its owner cannot act as a member.
+    It lacks the host name by which members recognise each other (`members_name`), so it cannot be
+    used to act as a member.
     """
     addresses, names = _split_hosts(hosts)
     return CertificateContents(
@@ -182,7 +186,8 @@ def fingerprint(certificate: bytes) -> str:
 def extract_private_key(content: bytes, origin: str) -> bytes:
     """Return only the first private key in a file's content, as clean PEM.
 
-    Raises BadUsage with a message that begins with `origin`, and reveals nothing of the key.
+    Raises BadUsage with a message that begins with `origin`, the file's description.  The message
+    reveals nothing of the key.
     """
     keys = (
         (label, body) for label, body in _pem_blocks(content) if label.endswith(_KEY_LABEL_SUFFIX)
@@ -206,9 +211,9 @@ def etcd_can_read_pem(content: bytes, *, authorities: bool = False) -> bool:
     """
     labels = [label for label, _ in _pem_blocks(content)]
     labels_etcd_finds = [label.decode() for label in _BEGIN_AT_LINE_START.findall(content)]
-    return labels == labels_etcd_finds and not (
-        authorities and set(labels) - {_CERTIFICATE_LABELS[0]}
-    )
+    if authorities and any(label != "CERTIFICATE" for label in labels):
+        return False
+    return labels == labels_etcd_finds
 
 
 def _pem_blocks(content: bytes) -> list[tuple[str, str]]:

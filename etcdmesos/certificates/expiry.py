@@ -23,5 +23,8 @@ class Expiry:
 
     @property
     def usable_until(self) -> float:
-        """Return the time after which new TLS connections to the member fail."""
+        """Return the time after which new TLS connections to the member fail.
+
+        That is when its own certificate expires, or the last CA certificate that verifies it.
+        """
         return min(self.own_until, self.trusted_until)

@@ -77,9 +77,12 @@ def read_meta(page: bytes) -> Meta:
 def meta_page(meta: Meta) -> bytes:
     """Encode `meta` as a page.  Even transactions go on page 0, and odd ones on page 1."""
     transaction, page_size, root, pages = meta
-    fields = (MAGIC, VERSION, page_size, 0, root, 0, _NO_FREE_LIST, pages, transaction)
-    body = META.pack(*fields, _checksum(META.pack(*fields, 0)))
-    return (PAGE.pack(transaction % META_PAGES, IS_META, 0, 0) + body).ljust(page_size, b"\0")
+    flags = sequence = 0
+    fields = (MAGIC, VERSION, page_size, flags, root, sequence, _NO_FREE_LIST, pages, transaction)
+    checksum = _checksum(META.pack(*fields, 0))  # the checksum does not cover its own field
+    page_number = transaction % META_PAGES
+    header = PAGE.pack(page_number, IS_META, 0, 0)  # no elements, and no overflow pages
+    return (header + META.pack(*fields, checksum)).ljust(page_size, b"\0")
 
 
 def _checksum(fields: bytes) -> int:
@@ -112,7 +115,8 @@ def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
 
 def first_and_last_name(leaf: bytes) -> tuple[bytes, bytes]:
     """Return the first and the last name in a leaf that is not empty.  Raises NotReadable."""
-    last_element_offset = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
+    _, _, element_count, _ = PAGE.unpack_from(leaf)
+    last_element_offset = PAGE.size + (element_count - 1) * LEAF.size
     if last_element_offset + LEAF.size > len(leaf):
         raise damaged_file_error("a page has too many entries")
     # An element stores the distance from itself to its name.
@@ -124,9 +128,9 @@ def first_and_last_name(leaf: bytes) -> tuple[bytes, bytes]:
     has_empty_name = not (first_size and last_size)
     if overruns_page or first_offset > last_offset or has_empty_name:
         raise damaged_file_error("an entry does not fit its page")
-    return leaf[first_offset : first_offset + first_size], leaf[
-        last_offset : last_offset + last_size
-    ]
+    first_name = leaf[first_offset : first_offset + first_size]
+    last_name = leaf[last_offset : last_offset + last_size]
+    return first_name, last_name
 
 
 def _element_table(page: bytes) -> bytes:
@@ -134,14 +138,20 @@ def _element_table(page: bytes) -> bytes:
 
     The elements of both kinds of page have the same size.
     """
-    end = PAGE.size + PAGE.unpack_from(page)[2] * LEAF.size
+    _, _, element_count, _ = PAGE.unpack_from(page)
+    end = PAGE.size + element_count * LEAF.size
     if end > len(page):
         raise damaged_file_error("a page has too many entries")
     return page[PAGE.size : end]
 
 
 def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
-    """Encode a leaf page without its header.  `parts` alternates between names and values."""
+    """Encode a leaf page without its header.  `parts` alternates between names and values.
+
+    A table comes first, and then all `parts`.  The table has four numbers for each entry: the
+    flags, the distance from this element to the name, the size of the name, and the size of the
+    value.
+    """
     sizes = list(map(len, parts))
     table_size = len(parts) // 2 * LEAF.size
     name_offsets = list(accumulate(sizes, initial=table_size))[:-1:2]
@@ -159,5 +169,6 @@ def branch_body(entries: Sequence[tuple[bytes, int]]) -> bytes:
     offset = len(entries) * BRANCH.size
     for name, child in entries:
         table.append(BRANCH.pack(offset, len(name), child))
+        # An offset is relative to its own element, and the next element is that much further on.
         offset += len(name) - BRANCH.size
     return b"".join(table + [name for name, _ in entries])

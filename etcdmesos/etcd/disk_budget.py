@@ -22,7 +22,7 @@ DEFAULT_KEPT_LOG_FILES = 5
 RECENT_LOG_SHARE = 1 / 8
 """The share of the disk for the log entries since the last raft snapshot."""
 _MAX_KEPT_LOG_SHARE = 3 / 8
-"""etcd keeps fewer than LOG_FILES if they would take more of the disk than this."""
+"""etcd keeps fewer than DEFAULT_KEPT_LOG_FILES if they would take more of the disk than this."""
 MARGIN_BYTES = 16 * MEBIBYTE
 """The executor leaves this much space free when it writes a copy."""
 _SPARE_BYTES = 48 * MEBIBYTE
@@ -53,7 +53,8 @@ class DiskBudget:
 
         Both sizes are in MiB.  `options` are etcd's command-line options.
         """
-        option_values = dict(option.lstrip("-").partition("=")[::2] for option in options)
+        split_options = (option.lstrip("-").partition("=") for option in options)
+        option_values = {name: value for name, _, value in split_options}
         max_wals = option_values.get("max-wals", "")
         return cls(
             size=int((volume or sandbox) * MEBIBYTE),
@@ -69,9 +70,10 @@ class DiskBudget:
     @property
     def log_files(self) -> int:
         """Return how many log files etcd keeps, besides the one that it allocates in advance."""
-        return self.max_wals or max(
-            1, min(DEFAULT_KEPT_LOG_FILES, int(self._kept_log_bytes) // LOG_FILE_BYTES - 1)
-        )
+        if self.max_wals:
+            return self.max_wals
+        files_that_fit = int(self._kept_log_bytes) // LOG_FILE_BYTES
+        return max(1, min(DEFAULT_KEPT_LOG_FILES, files_that_fit - 1))
 
     @property
     def _kept_log_bytes(self) -> float:
@@ -86,19 +88,17 @@ class DiskBudget:
 
         The result is negative if the disk is too small for any database.
         """
+        program_bytes = 0 if self.is_volume else PROGRAMS_BYTES  # programs are in the sandbox
         log_bytes = max(self._kept_log_bytes, self.size * RECENT_LOG_SHARE + NEW_LOG_BYTES)
-        overhead = (
-            (0 if self.is_volume else PROGRAMS_BYTES)
-            + log_bytes
-            + NEW_LOG_BYTES
-            + MARGIN_BYTES
-            + _SPARE_BYTES
-        )
-        return int(self.size - overhead) // _DATABASE_COPIES // MEBIBYTE * MEBIBYTE
+        seed_log_bytes = NEW_LOG_BYTES  # the reseeded etcd allocates a log of its own
+        overhead = program_bytes + log_bytes + seed_log_bytes + MARGIN_BYTES + _SPARE_BYTES
+        bytes_per_copy = int(self.size - overhead) // _DATABASE_COPIES
+        return bytes_per_copy // MEBIBYTE * MEBIBYTE  # rounded down to whole MiB
 
     def flag_to_fit(self, database: int) -> str:
         """Return `FLAG=SIZE` for a disk on which a database of `database` bytes can be reseeded."""
         disk = self
+        # Only a part of any added space goes to the database, so grow the disk until it fits.
         while (missing := database - disk.largest_database) > 0:
             disk = evolve(disk, size=(disk.size + missing) // MEBIBYTE * MEBIBYTE + MEBIBYTE)
         return f"{self.flag}={disk.size // MEBIBYTE}MB"

@@ -57,10 +57,13 @@ def is_access_denied(message: str) -> bool:
 def login_may_help(message: str, token: str) -> bool:
     """Return whether logging in may fix the error `message`, which a request with `token` got.
 
-    If the request had no token, a login may fix any denial.  With TLS, etcd identifies such a
-    client by its certificate, as a user without permissions.
+    If the request had no token, a login may fix any denial, even "permission denied": with TLS,
+    etcd identifies such a client by its certificate, as a user without permissions.  If it had a
+    token, a login helps only if etcd did not accept that token.
     """
-    return is_access_denied(message) and (not token or _LOGIN_REQUIRED.search(message) is not None)
+    if not is_access_denied(message):
+        return False
+    return not token or _LOGIN_REQUIRED.search(message) is not None
 
 
 def is_auth_disabled_error(message: str) -> bool:
@@ -86,7 +89,9 @@ def last_error_in_log(log: str) -> str:
     lines = [line for line in log.splitlines() if line.strip()]
     entries = [entry for line in lines if (entry := _parse_log_entry(line)) is not None]
     trailing_text = list(takewhile(lambda line: _parse_log_entry(line) is None, reversed(lines)))
-    if trailing_text and not (entries and entries[-1].get("level") == "panic"):
+    # If etcd has logged its panic as an entry, that entry is used instead of the text after it.
+    panic_was_logged = bool(entries) and entries[-1].get("level") == "panic"
+    if trailing_text and not panic_was_logged:
         # The log ends with plain text: an error about a flag followed by the usage, or a Go panic
         # followed by the stack.  The list is reversed, so its last item is the first of those
         # lines.

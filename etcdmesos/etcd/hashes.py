@@ -38,7 +38,10 @@ class Position:
     compacted: tuple[float, float] = (0, math.inf)
 
     def contradicts(self, other: Position) -> bool:
-        """Return whether the bounds prove that the members' revisions differed at that index."""
+        """Return whether two members provably differed at the same raft index.
+
+        They did if their ranges for the revision, or for the compacted revision, do not overlap.
+        """
         pairs = ((self.revision, other.revision), (self.compacted, other.compacted))
         return any(
             max(bounds) < min(other_bounds) or max(other_bounds) < min(bounds)
@@ -68,7 +71,10 @@ class Comparison:
     @property
     def disputed(self) -> frozenset[str]:
         """Return the members that differ from a majority or, without one, from any member."""
-        return self.differing or frozenset().union(*self.conflicts) - self.agreeing
+        if self.differing:
+            return self.differing
+        in_any_conflict: frozenset[str] = frozenset().union(*self.conflicts)
+        return in_any_conflict - self.agreeing
 
     @property
     def split(self) -> bool:
@@ -86,8 +92,10 @@ def compare(
 ) -> Comparison:
     """Find the members whose data differs, and the majority that agrees.
 
-    All positions are compared, but only the hashes with the most common scope.  Equal hashes are
-    not enough: a member that has lost its last writes has the right hash at its own revision.
+    Hashes can be compared only if they cover the same revisions (their scope), so only those with
+    the most common scope are used.  Equal hashes are not enough: a member that has lost its last
+    writes has the right hash at its own revision.  `positions` reveal such a member, because they
+    bound each member's revision at one common raft index.
     """
     scope_counts = Counter(sorted(digest.scope for digest in hashes.values()))
     scope = max(scope_counts, key=scope_counts.__getitem__, default=None)
@@ -98,7 +106,7 @@ def compare(
     hash_conflicts = [(a, b) for a, b in combinations(hashes, 2) if hashes[a] != hashes[b]]
     conflicts = frozenset(map(frozenset, (*position_conflicts, *hash_conflicts)))
 
-    def is_majority(names: Set[str]) -> bool:
+    def is_consistent_majority(names: Set[str]) -> bool:
         return len(names) >= majority and not any(pair <= names for pair in conflicts)
 
     # A member is outvoted if its position contradicts those of a majority.
@@ -106,13 +114,16 @@ def compare(
         name for name in positions if sum(name in pair for pair in position_conflicts) >= majority
     }
     equal_hash_groups = (
-        {n for n in hashes if hashes[n] == digest} - outvoted for digest in hashes.values()
+        {name for name in hashes if hashes[name] == digest} - outvoted for digest in hashes.values()
     )
-    agreeing = frozenset(next(filter(is_majority, equal_hash_groups), ()))
+    agreeing = frozenset(next(filter(is_consistent_majority, equal_hash_groups), ()))
     if agreeing:
         differing = {name for pair in conflicts if pair & agreeing for name in pair - agreeing}
+    elif is_consistent_majority({*positions, *hashes} - outvoted):
+        # No majority has equal hashes, but the positions alone show which members are wrong.
+        differing = outvoted
     else:
-        differing = outvoted if is_majority({*positions, *hashes} - outvoted) else set()
+        differing = set()
     return Comparison(
         hashes=hashes,
         positions=positions,

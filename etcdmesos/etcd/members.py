@@ -201,7 +201,10 @@ class FoundCluster:
         The result is negative if there is no quota, and 0 if it is unknown.
         """
         quotas = [member.quota for member in self.members]
-        return min((quota for quota in quotas if quota > 0), default=min(quotas, default=0))
+        limits = [quota for quota in quotas if quota > 0]
+        if limits:
+            return min(limits)
+        return min(quotas, default=0)
 
     @property
     def reports_options(self) -> bool:
@@ -220,8 +223,10 @@ class FoundCluster:
         The result is "0" if they keep it forever, or compact by a number of revisions.
         """
         retention = self.option("auto-compaction-retention") or "0"
-        if retention == "0" or self.option("auto-compaction-mode") not in ("", "periodic"):
+        is_periodic = self.option("auto-compaction-mode") in ("", "periodic")  # the default mode
+        if retention == "0" or not is_periodic:
             return "0"
+        # etcd reads a number without a unit as hours.
         return f"{retention}h" if retention.isdigit() else retention
 
 
@@ -229,7 +234,8 @@ def parse_etcd_url(url: str) -> tuple[str, str, int]:
     """Split an etcd URL into scheme, host and port.  Raises ValueError if one is missing."""
     scheme, separator, rest = url.partition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
-    if scheme not in ("http", "https") or not (separator and host) or "/" in rest.rstrip("/"):
+    has_path = "/" in rest.rstrip("/")
+    if scheme not in ("http", "https") or not separator or not host or has_path:
         raise ValueError(f"'{url:.200}' must be http://HOST:PORT or https://HOST:PORT")
     if not (port.isascii() and port.isdigit() and 0 < int(port) <= 65535):
         raise ValueError(f"'{url:.200}' must end in a port")
@@ -255,7 +261,8 @@ def _has_host_and_port(url: str) -> bool:
 
 def is_loopback_url(url: str) -> bool:
     """Return whether `url` has a loopback host, which other machines cannot reach."""
-    host = url.partition("://")[2].partition("/")[0].rpartition(":")[0].strip("[]")
+    host_and_port = url.partition("://")[2].partition("/")[0]
+    host = host_and_port.rpartition(":")[0].strip("[]")
     return host in ("localhost", "::1") or host.startswith("127.")
 
 
@@ -268,7 +275,8 @@ def remote_client_url(url: str, peer_url: str) -> str:
     if not is_loopback_url(url) or is_loopback_url(peer_url):
         return url
     scheme, _, port = parse_etcd_url(url)
-    return f"{scheme}://{bracketed(parse_etcd_url(peer_url)[1])}:{port}"
+    _, peer_host, _ = parse_etcd_url(peer_url)
+    return f"{scheme}://{bracketed(peer_host)}:{port}"
 
 
 def etcd_tls_options(

@@ -23,8 +23,11 @@ _NO_RANGE_END = b"\0"
 
 def prefix_range_end(prefix: bytes) -> bytes:
     """Return the exclusive end of the range of all keys that begin with `prefix`."""
+    # Increment the last byte that can be incremented, and drop the bytes after it.
     head = prefix.rstrip(b"\xff")
-    return head[:-1] + bytes([head[-1] + 1]) if head else _NO_RANGE_END
+    if not head:
+        return _NO_RANGE_END
+    return head[:-1] + bytes([head[-1] + 1])
 
 
 @frozen(kw_only=True)
@@ -39,10 +42,12 @@ class Page:
 
     @classmethod
     def first(cls, prefix: bytes) -> Page:
+        """Return the request for the first page.  etcd's lowest possible key is a zero byte."""
         return cls(prefix=prefix, start=prefix or b"\0", depth=len(prefix))
 
     @property
     def end(self) -> bytes:
+        """Return the exclusive end of the range: the keys that share `depth` bytes with `start`."""
         return prefix_range_end(self.start[: self.depth])
 
     def next_page(self, entries: Sequence[tuple[bytes, int]], count: int) -> Page | None:
@@ -54,12 +59,14 @@ class Page:
         limit = self.limit
         if entries:
             largest = max(len(key) + size for key, size in entries)
+            # Ask for as many keys of that size as fit a page, but at most twice as many as before.
             limit = max(1, min(PAGE_BYTES // largest, 2 * limit, PAGE_KEYS))
         if count > len(entries):
-            # Continue after the last key, in a narrower range if this one has too many keys.
+            # Continue after the last key, in a narrower range if this one has too many keys: etcd
+            # counts all of them for every page.  A longer common prefix (`depth`) narrows it.
             start = entries[-1][0] + b"\0"
-            depth = min(self.depth + (count > RANGE_KEYS), len(start))
-            return evolve(self, start=start, depth=depth, limit=limit)
+            depth = self.depth + 1 if count > RANGE_KEYS else self.depth
+            return evolve(self, start=start, depth=min(depth, len(start)), limit=limit)
         if self.end == prefix_range_end(self.prefix):
             return None
         # This range is finished.  Continue at its end, with a wider range.

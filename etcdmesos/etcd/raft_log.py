@@ -25,9 +25,13 @@ class LogPosition:
         The last entries are compared as in a raft election, unless the commit indexes already
         decide it or a term is unknown.
         """
-        overlap = self.commit_index <= other.last_index and other.commit_index <= self.last_index
-        if not (overlap and self.last_term and other.last_term):
-            return self > other  # by the commit index first
+        # A log that ends before the other's commit index certainly lacks committed entries.
+        commit_index_decides = (
+            self.commit_index > other.last_index or other.commit_index > self.last_index
+        )
+        terms_are_known = self.last_term != 0 and other.last_term != 0
+        if commit_index_decides or not terms_are_known:
+            return self > other  # compares the commit index, then the last index, then the term
         return (self.last_term, self.last_index) > (other.last_term, other.last_index)
 
 
@@ -43,14 +47,21 @@ class Tail:
 
 
 def committed_revision(revision: int, tail: Tail | None) -> int:
-    """Return the revision up to which a snapshot at `revision` is known to be committed."""
+    """Return the revision up to which a snapshot at `revision` is known to be committed.
+
+    `tail` is the snapshot's last part, which may be uncommitted, or None if it has no such part.
+    """
     return revision if tail is None else tail.after_revision
 
 
 def shared_revision(revision: int, tail: Tail | None, term: int) -> int:
     """Return the revision up to which a snapshot at `revision` has the writes of another copy.
 
-    `term` is the other copy's raft term, or 0 if it is unknown.  If it is unknown or later than the
-    tail's term, a later leader may have replaced the tail, so only the committed part counts.
+    `tail` is the snapshot's last part, which may be uncommitted.  `term` is the other copy's raft
+    term, or 0 if it is unknown.  A leader of a later term may have replaced the tail by other
+    writes with the same revisions.  Unless `term` rules that out, only the committed part counts.
     """
-    return revision if tail is None or 0 < term <= tail.term else tail.after_revision
+    if tail is None:
+        return revision
+    no_later_leader = 0 < term <= tail.term
+    return revision if no_later_leader else tail.after_revision

@@ -14,10 +14,14 @@ class Users(NamedTuple):
 
     @property
     def known(self) -> bool:
+        """Return whether both the auth revision and the state of authentication are known."""
         return self.revision > 0 and self.enabled is not None
 
     def differs_from(self, other: "Users") -> bool:
-        """Return whether the two states differ in a field that is known for both."""
+        """Return whether the two states differ in a field that is known for both.
+
+        An unknown revision is 0, and an unknown `enabled` is None.
+        """
         known_revisions = {self.revision, other.revision} - {0}
         known_enabled = {self.enabled, other.enabled} - {None}
         return len(known_revisions) > 1 or len(known_enabled) > 1

@@ -44,8 +44,11 @@ def option_arguments(name: str, value: object, version: str) -> tuple[str, ...]:
     version is treated as the newest.
     """
     parsed = parse_version(version)
-    introduced_in = [since for since in OPTIONS[name] if parsed is None or since <= parsed]
-    return (f"--{OPTIONS[name][max(introduced_in)]}={value}",) if introduced_in else ()
+    spellings = OPTIONS[name]  # by the version that introduced each
+    introduced_in = [since for since in spellings if parsed is None or since <= parsed]
+    if not introduced_in:
+        return ()
+    return (f"--{spellings[max(introduced_in)]}={value}",)
 
 
 def option_name(argument: str) -> str:

@@ -43,12 +43,15 @@ def _subscribe_deadline(model: Model) -> float:
     settings = model.settings
     link = model.link
     expected_by_agent = model.task is not None and not link.rejected
-    if settings.checkpoint and (expected_by_agent or model.etcd.serving_since is not None):
+    is_serving = model.etcd.serving_since is not None
+    if settings.checkpoint and (expected_by_agent or is_serving):
         return math.inf
     if settings.checkpoint:
         return max(link.down_since, model.served_at) + settings.recovery_timeout
-    # Without checkpointing an executor cannot reconnect: the master has declared its task lost.
-    return link.down_since + (0.0 if link.ever_subscribed else FIRST_SUBSCRIBE_TIMEOUT)
+    if link.ever_subscribed:
+        # Without checkpointing an executor cannot reconnect: the master has declared its task lost.
+        return link.down_since
+    return link.down_since + FIRST_SUBSCRIBE_TIMEOUT
 
 
 def pause_before_subscribing(settings: Settings, failures: int) -> float:
@@ -95,9 +98,11 @@ def plan_status_update(context: Context) -> Context:
     to TASK_STARTING.  That informs schedulers and operators without a connection to the member.
     """
     model = context.model
-    state = RUNNING if model.served else STARTING
+    has_ever_served = model.served
+    state = RUNNING if has_ever_served else STARTING
     healthy = _health_to_report(context)
     if healthy and model.etcd.not_serving_since is not None:
+        # etcd has only just stopped serving.  Look again when that starts to count as unhealthy.
         context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER)
     status = (
         state,
@@ -121,6 +126,7 @@ def _health_to_report(context: Context) -> bool | None:
     if model.record.held is not None or model.outage is not None:
         return False
     if not model.served:
+        # etcd has never served.  It counts as unhealthy only once it has crashed.
         return None if model.crashes.count == 0 else False
     if etcd.process is not Process.ALIVE:
         return False
@@ -131,7 +137,8 @@ def _health_to_report(context: Context) -> bool | None:
     if etcd.not_serving_since is None or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER:
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
-    already_reported_unhealthy = model.last_reported_status[:2] == (RUNNING, False)
+    last_state, last_healthy = model.last_reported_status[:2]
+    already_reported_unhealthy = last_state == RUNNING and last_healthy is False
     return not already_reported_unhealthy
 
 
@@ -143,12 +150,16 @@ def _unhealthy_reason(model: Model) -> str:
     if model.outage is not None:
         return model.outage.reason
     if etcd.process is not Process.ALIVE:
+        # In the step that handles a crash, the log message describes that crash.
         return model.log_message or "etcd is restarting"
     if etcd.health is None:
         return "etcd has not answered yet"
     if etcd.health.learner:
         return "etcd is a learner"
-    return "etcd does not answer" if etcd.health.leader else "etcd has no leader"
+    if not etcd.health.leader:
+        return "etcd has no leader"
+    # Its last status was that of a serving voter, so the probes since then must have failed.
+    return "etcd does not answer"
 
 
 def plan_final_update(context: Context) -> Context:
@@ -170,13 +181,12 @@ def send_due_update(context: Context) -> Context:
     if not model.link.subscribed or model.under_way(SendUpdate):
         return context
     for update in model.updates:
-        due_at = update.again_at
-        if update.taken_at is not None:
-            due_at = update.taken_at + UPDATE_RESEND_SECONDS
+        accepted_at = update.taken_at  # the agent has accepted it, but not acknowledged it yet
+        due_at = update.again_at if accepted_at is None else accepted_at + UPDATE_RESEND_SECONDS
         if context.now >= due_at:
             return context.ask(SendUpdate(update=update))
         context = context.wake_by(due_at)
-        if update.taken_at is None:
+        if accepted_at is None:
             return context  # later updates must not overtake one that the agent has not accepted
     return context
 
@@ -189,7 +199,10 @@ def queue_update(
     healthy: bool | None = None,
     last: bool = False,
 ) -> Context:
-    """Queue a status update, by default for the executor's own task, until it is acknowledged."""
+    """Queue a status update, by default for the executor's own task, until it is acknowledged.
+
+    `last` marks the terminal update of that task, after which the executor exits.
+    """
     model = context.model
     if task_id is None:
         assert model.task is not None
@@ -202,7 +215,7 @@ def queue_update(
         message=status.message,
         reason=status.reason,
         healthy=healthy,
-        data=_update_data(model, for_good=status.for_good),
+        data=_member_facts_json(model, data_is_gone=status.for_good),
         last=last,
     )
     # Retry earlier updates now, so that the new one does not wait behind one that just failed.
@@ -217,15 +230,16 @@ def _update_uuid(model: Model, task_id: str, number: int) -> str:
     """
     text = f"{model.settings.identity}/{task_id}/{number}"
     digest = bytearray(hashlib.sha1(text.encode(), usedforsecurity=False).digest()[:16])
-    digest[6] = digest[6] & 0x0F | 0x50
-    digest[8] = digest[8] & 0x3F | 0x80
+    digest[6] = digest[6] & 0x0F | 0x50  # version 5
+    digest[8] = digest[8] & 0x3F | 0x80  # the variant of RFC 9562
     return digest.hex()
 
 
 def _is_loading(model: Model) -> bool:
     """Return whether an etcd that has served before is restarting and has not responded yet."""
     stays_down = model.record.held or model.final_status or model.outage
-    return model.served and model.etcd.health is None and not stays_down
+    has_responded = model.etcd.health is not None
+    return model.served and not has_responded and not stays_down
 
 
 def _down_cause(model: Model) -> str:
@@ -234,10 +248,10 @@ def _down_cause(model: Model) -> str:
     return outage.down.value if outage is not None else ""
 
 
-def _update_data(model: Model, *, for_good: bool) -> str:
+def _member_facts_json(model: Model, *, data_is_gone: bool) -> str:
     """Return the facts about the member that every status update carries, as JSON strings.
 
-    `for_good` tells the scheduler that the data is gone, so the member cannot be restarted.
+    With `data_is_gone`, the scheduler learns that no other task can restart the member.
     """
     facts = {
         "member_id": model.member_id,
@@ -245,7 +259,7 @@ def _update_data(model: Model, *, for_good: bool) -> str:
         "etcd_version": model.etcd_version,
         "sandbox": model.settings.sandbox,
         "pid": str(model.etcd.pid or ""),
-        "ended": "for good" if for_good else "",
+        "ended": "for good" if data_is_gone else "",
         DRAINING: "yes" if model.draining else "",
         DOWN: _down_cause(model),
         LOADING: "yes" if _is_loading(model) else "",

@@ -39,10 +39,11 @@ def handle_backup_command(context: Context, command: Backup | CancelBackup) -> C
     is_current = backup.report is not None and backup.report.name == command.name
     if is_current:
         context = context.update(backup=evolve(backup, report_due=True))
-    if isinstance(command, CancelBackup):
-        return _fail_backup(context, "it was cancelled") if is_current else context
-    if is_current:
+        if isinstance(command, CancelBackup):
+            return _fail_backup(context, "it was cancelled")
         return context
+    if isinstance(command, CancelBackup):
+        return context  # it is about another backup
     report = BackupReport(
         task_id=task.id, epoch=command.epoch, name=command.name, sending=Sending.UNDER_WAY
     )
@@ -117,6 +118,7 @@ def plan_backup(context: Context) -> Context:
     if upload := context.model.under_way(SendBackup):
         if upload.name == wanted_name:
             return context
+        # That backup was cancelled, has failed or was replaced.  Only one upload runs at a time.
         return context.ask(StopBackup(name=upload.name), every=1.0)
     if command is None or report is None or report.sending is not Sending.UNDER_WAY:
         return context
@@ -140,9 +142,11 @@ def _backup_blocker(model: Model) -> str:
     if command is None:
         return ""
     if isinstance(command, BackupKept):
+        # This uploads a snapshot file that a reseed left in the sandbox, so etcd need not run.
+        file_exists = command.kept.path in model.reseed.kept
         # An upload that has started can finish even if its file is deleted meanwhile.
         has_started = upload and upload.name == command.name
-        if command.kept.path not in model.reseed.kept and not has_started:
+        if not file_exists and not has_started:
             return "this member does not have that snapshot"
         return "the task is stopping" if model.phase == STOPPING_PHASE else ""
     return "" if model.phase == RUNNING_PHASE else "this member is not serving"

@@ -95,8 +95,8 @@ def plan_certificate(context: Context) -> Context:
             server_name=model.spec.members_name,
         )
         return context.ask(install)
-    # The scheduler takes a report as proof that this task has the data, so wait until Prepare has
-    # moved the data here.
+    # Reading the expiry leads to a CertificateReport.  The scheduler takes that report as proof
+    # that this task has the member's data, so wait until Prepare has moved the data here.
     if state.report_due and state.installed and not model.under_way(ReadExpiry, Prepare):
         context = context.with_certificate(report_due=False).ask(ReadExpiry())
     if context.now < state.request_at:
@@ -117,12 +117,16 @@ def handle_install_result(context: Context, error: str) -> Context:
     """Schedule the renewal of an installed certificate, or another request if there is an error."""
     state = context.model.certificate
     received = state.to_install
-    rejected_epoch = received.epoch if received is not None and is_certificate_error(error) else 0
+    # The next report tells the scheduler if the loaded CAs did not verify its certificate.
+    rejected_epoch = 0  # none was rejected
+    if received is not None and is_certificate_error(error):
+        rejected_epoch = received.epoch
     context = context.with_certificate(
         to_install=None, rejected_epoch=rejected_epoch, report_due=True
     )
     if error or received is None:
-        # The previous certificate stays valid for a long time, unless the CA has expired.
+        # Without any certificate etcd cannot start, so ask again soon.  A renewal can wait: the
+        # previous certificate stays valid for a long time, unless the CA has expired.
         pause = MAX_RETRY_SECONDS if state.installed else state.retry_seconds
         return context.with_certificate(request_at=context.now + pause).update(
             log_message=f"a certificate cannot be used: {error}"

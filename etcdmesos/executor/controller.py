@@ -67,8 +67,10 @@ def kill_is_for_own_task(context: Context) -> bool:
 
 
 def agent_drained(context: Context) -> bool:
-    """Return whether the KILL comes from DRAIN_AGENT and the member may serve until it is
-    replaced."""
+    """Return whether the KILL comes from DRAIN_AGENT, and may be ignored for now.
+
+    With `serve_when_drained`, the member keeps serving until the scheduler has replaced it.
+    """
     event = context.event
     spec = context.model.spec
     if not isinstance(event, KillAsked) or spec is None:
@@ -91,7 +93,8 @@ def logged_own_removal(context: Context) -> bool:
 def data_gone(context: Context) -> bool:
     """Return whether a member that has run before has exited and lost its write-ahead log."""
     event = context.event
-    return isinstance(event, EtcdExited) and not event.data_kept and context.model.member_id != ""
+    has_run_before = context.model.member_id != ""
+    return isinstance(event, EtcdExited) and not event.data_kept and has_run_before
 
 
 def restarts_used_up(context: Context) -> bool:
@@ -121,9 +124,8 @@ def restart_due(context: Context) -> bool:
 
 def etcd_gone(context: Context) -> bool:
     """Return whether no etcd process exists, and no operation is working on the data."""
-    return context.model.etcd.process is Process.NONE and not context.model.under_way(
-        *DATA_OPERATIONS
-    )
+    model = context.model
+    return model.etcd.process is Process.NONE and not model.under_way(*DATA_OPERATIONS)
 
 
 def must_not_run(context: Context) -> bool:
@@ -134,32 +136,37 @@ def must_not_run(context: Context) -> bool:
 def may_run(context: Context) -> bool:
     """Return whether the member can leave the hold and run etcd.
 
-    Nothing may hold it or work on its data.  If etcd is still alive, it must not have received a
-    signal, and no signal may be in progress.
+    Nothing may hold it or work on its data.  A hold can end before etcd has exited.  That process
+    may keep running only if no signal was sent to it.  Otherwise it is about to exit, and the
+    executor must wait for that.
     """
     model = context.model
     etcd = model.etcd
     if etcd_must_not_run(model) or model.under_way(*DATA_OPERATIONS):
         return False
-    pending = commands_to_save(model.commands_asked)
-    signalling = any(
-        isinstance(command, SignalEtcd) and command.run == etcd.run for command in pending
+    in_progress = commands_to_save(model.commands_asked)
+    signal_in_progress = any(
+        isinstance(command, SignalEtcd) and command.run == etcd.run for command in in_progress
     )
-    return etcd.process is Process.NONE or not (etcd.stopping or signalling)
+    about_to_exit = etcd.stopping or signal_in_progress
+    return etcd.process is Process.NONE or not about_to_exit
 
 
 def hold_complete(context: Context) -> bool:
-    """Return whether the hold is complete: etcd is reaped, no undo is due, and the log was read."""
+    """Return whether a held member is stopped, on its own data, and its log has been read."""
     model = context.model
-    reseed = model.reseed
-    ready = etcd_gone(context) and not reseed.undo and reseed.log_end is not None
-    return ready and model.record.held is not None
+    is_held = model.record.held is not None
+    must_undo_seed = model.reseed.undo
+    log_was_read = model.reseed.log_end is not None
+    return is_held and etcd_gone(context) and not must_undo_seed and log_was_read
 
 
 def snapshot_work_requested(context: Context) -> bool:
-    """Return whether the scheduler wants a copy run, a backup downloaded, or a snapshot
-    extended."""
-    return context.model.reseed.measuring or context.model.reseed.extend is not None
+    """Return whether the scheduler wants the held member to produce a snapshot."""
+    reseed = context.model.reseed
+    from_data_or_backup = reseed.measuring
+    from_change_log = reseed.extend is not None
+    return from_data_or_backup or from_change_log
 
 
 def snapshot_work_finished(context: Context) -> bool:
@@ -199,8 +206,9 @@ def final_update_settled(context: Context) -> bool:
     if subscription_timed_out(model, context.now):
         return True
     if model.exit_deadline is None:
-        return False
-    return context.now >= model.exit_deadline or not any(update.last for update in model.updates)
+        return False  # the final update has not been queued yet
+    awaits_acknowledgement = any(update.last for update in model.updates)
+    return context.now >= model.exit_deadline or not awaits_acknowledgement
 
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
@@ -222,25 +230,27 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     """
     model = step.model
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
-    if starts and (starts[0].run != model.etcd.last_reaped_run + 1 or len(starts) > 1):
+    # Starts are numbered, and each requires that the process of the previous one was reaped.
+    next_run = model.etcd.last_reaped_run + 1
+    if starts and (starts[0].run != next_run or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started while the first is running")
     retired = model.outage is not None and model.outage.final
     if starts and (retired or model.final_status is not None):
         raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
-    running = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
-    if running and any(update.last for update in model.updates):
+    data_in_use = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
+    final_update_queued = any(update.last for update in model.updates)
+    if data_in_use and final_update_queued:
         raise InvariantBroken("the final status would be reported before etcd was reaped")
     if model.record.epoch < before.record.epoch:
         raise InvariantBroken("the epoch would decrease")
-    _check_hold(step, bool(starts))
+    _check_hold(step, starts_etcd=bool(starts))
     for command in step.commands:
         if isinstance(command, RestoreSeed):
             _check_seed(model, command)
 
 
 def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
-    """Raise InvariantBroken if the step would violate a hold, or use data that is already in
-    use."""
+    """Raise InvariantBroken if the step would violate a hold, or use data that is in use."""
     model = step.model
     if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
@@ -248,19 +258,22 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
         raise InvariantBroken("etcd would be started on data that another operation is using")
     if starts_etcd and model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")
-    work = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
-    if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
+    operations = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
+    if len(operations) > 1 or (operations and model.etcd.process is not Process.NONE):
         raise InvariantBroken("an operation would start on data that is in use")
-    needs_hold = [
-        command for command in work if isinstance(command, RunCopy | FetchSnapshot | WriteExtended)
-    ]
+    needs_hold = any(
+        isinstance(command, RunCopy | FetchSnapshot | WriteExtended) for command in operations
+    )
     if needs_hold and model.record.held is None:
         raise InvariantBroken("etcd would run on a copy of a member that is not held")
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:
-    """Raise InvariantBroken unless the seed was requested and recorded, and has the right
-    snapshot."""
+    """Raise InvariantBroken unless the member's data may be replaced by this snapshot.
+
+    The member must be held, the record must name this attempt's generation as seeded, and the
+    scheduler must have requested the seed and chosen the snapshot.
+    """
     record = model.record
     chosen = model.reseed.find_snapshot(command.sha256)
     if record.held is None or record.seeded != command.generation:
@@ -298,17 +311,24 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         return super()._create_context(model, event, now).update(log_message="")
 
     def _build_step(self, before: Model, context: Context) -> Step[Model, ExecutorRecord]:
+        """Finish the step.  Remember the previous record, and keep working while saves fail.
+
+        The base class retries a failed save before the next command, and the commands are dropped
+        if it fails again.  With a full disk, the executor could then neither subscribe nor restart
+        etcd.  So the save is retried in a later step that has no commands.
+        """
+        save_failed = isinstance(context.event, SaveFailed)
+        record_changed = context.model.record != before.record
         # After a failed save, `record_before` is still the last record that was saved.
-        """Finish the step.  Remember the previous record, and keep working while saves fail."""
-        if context.model.record != before.record and not isinstance(context.event, SaveFailed):
+        if record_changed and not save_failed:
             context = context.update(record_before=before.record)
         model = context.model
-        unsaved = model.save_at is not None or isinstance(context.event, SaveFailed)
-        if not unsaved or not context.commands or model.record != before.record:
+        save_needs_retry = model.save_at is not None or save_failed
+        postpone_retry = save_needs_retry and bool(context.commands) and not record_changed
+        if not postpone_retry:
             return super()._build_step(before, context)
-        # A failed save is retried in a step without commands.  Otherwise a full disk would drop
-        # every command, and the executor could neither subscribe nor restart etcd.
         if model.save_at is not None:
             context = context.update(save_at=max(model.save_at, context.now + NEXT_STEP_DELAY))
+        # Hide the commands from the base class, so that it does not save the record now.
         step = super()._build_step(before, with_fields(context, {"commands": ()}))
         return evolve(step, commands=context.commands)

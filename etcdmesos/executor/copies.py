@@ -14,13 +14,16 @@ from etcdmesos.statemachine.context import event_of
 
 
 def plan_copy_report(context: Context) -> Context:
-    """Read the data directory if the scheduler waits for a CopyReport and no data is being
-    moved."""
+    """Read the data directory if the scheduler has asked which data this executor holds.
+
+    The read waits while the data is being moved, because its result would be out of date.
+    """
     model = context.model
     if not model.copy_report_due or model.under_way(ReadCopy, Prepare, RestoreSeed, PutBack):
         return context
     context = context.update(copy_report_due=False)
-    if model.spec is None:  # the task was refused
+    if model.spec is None:
+        # The task was refused, so there is no data directory.  Report that there is no data.
         return _send_copy_report(context, CopyRead())
     return context.ask(ReadCopy(data_directory=model.data_directory))
 
@@ -33,18 +36,20 @@ def report_copy(context: Context) -> Context:
 
 
 def _send_copy_report(context: Context, copy: CopyRead) -> Context:
-    """Send a CopyReport to the scheduler.  It is dropped if the executor is not subscribed."""
+    """Tell the scheduler which data this executor holds.  Send nothing while not subscribed."""
     model = context.model
     if model.task is None or not model.link.subscribed:
         return context
     outage = model.outage_to_report
+    task_generation = model.spec.generation if model.spec else 0
     report = CopyReport(
         task_id=model.task.id,
         epoch=model.record.epoch,
-        generation=max(model.record.generation, model.spec.generation if model.spec else 0),
+        generation=max(model.record.generation, task_generation),
         seeded=model.record.seeded,
         cluster_id=copy.cluster_id,
         revision=copy.revision,
+        # An older scheduler never asks for the member list, and could not decode it.
         members=copy.members if model.members_requested else (),
         sandbox=model.settings.sandbox,
         down=outage.down.value if outage else "",

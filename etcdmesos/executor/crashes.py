@@ -38,7 +38,8 @@ def holds_data(context: Context) -> bool:
     model = context.model
     event = context.event
     in_data_directory = event.data_kept if isinstance(event, EtcdExited) else model.had_data
-    return in_data_directory or bool(model.reseed.kept)
+    has_files_from_reseed = bool(model.reseed.kept)
+    return in_data_directory or has_files_from_reseed
 
 
 def count_crash(context: Context) -> Crashes:
@@ -55,13 +56,17 @@ def count_crash(context: Context) -> Crashes:
     max_pause = RESTART_PAUSE_MAX_ON_FULL_DISK if disk_full else RESTART_PAUSE_MAX
     return Crashes(
         count=count,
-        on_full_disk=earlier.on_full_disk + disk_full,
+        on_full_disk=earlier.on_full_disk + int(disk_full),
         restart_at=context.now + exponential_backoff(RESTART_PAUSE_FIRST, max_pause, count),
     )
 
 
 def schedule_restart(context: Context) -> Context:
-    """Schedule a restart after a pause that grows with every crash, and record any outage."""
+    """Schedule a restart after a pause that grows with every crash.
+
+    A full disk is reported to the scheduler as an outage at once.  Other crashes are reported as
+    one only after several restarts have failed.
+    """
     crashes = count_crash(context)
     description = describe_crash(context)
     outage = None
@@ -86,7 +91,11 @@ def retire_removed_member(context: Context) -> Context:
 
 
 def retire_member_without_data(context: Context) -> Context:
-    """Keep etcd down permanently, because without its log it would have forgotten its votes."""
+    """Keep etcd down permanently, because its write-ahead log is gone.
+
+    A member that started without its log would have forgotten its raft votes, and could vote twice
+    in one term.
+    """
     return _keep_down_permanently(context, Down.DATA_GONE, DATA_GONE)
 
 
@@ -103,8 +112,10 @@ def _crashed_on_full_disk(context: Context) -> bool:
     etcd's log may be on the full disk, too, so the error message alone is not enough to tell.
     """
     event = context.event
-    disk_full = isinstance(event, EtcdExited) and event.disk_full
-    return disk_full or any(error in describe_crash(context).lower() for error in _NO_SPACE_ERRORS)
+    if isinstance(event, EtcdExited) and event.disk_full:
+        return True
+    description = describe_crash(context).lower()
+    return any(error in description for error in _NO_SPACE_ERRORS)
 
 
 def describe_crash(context: Context) -> str:

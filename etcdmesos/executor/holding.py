@@ -25,7 +25,7 @@ from etcdmesos.executor.commands import (
     Room,
 )
 from etcdmesos.executor.events import KeptRemoved, LogRead
-from etcdmesos.executor.model import Context, Crashes, LogEnd, Model, Process
+from etcdmesos.executor.model import NOT_SEEDED, Context, Crashes, LogEnd, Model, Process
 from etcdmesos.executor.plans import plan_stop
 from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, SPACE_CHECK_INTERVAL
 from etcdmesos.protocol.member_spec import generation_of, oldest_to_keep
@@ -54,10 +54,13 @@ def etcd_must_not_run(model: Model) -> bool:
 def begin_holding(context: Context) -> Context:
     """Start to stop etcd for a hold, and decide whether it gets a grace period.
 
-    Without a quorum, a graceful stop waits up to 7 s for proposals that cannot be committed.  A
-    kill loses the commit index that etcd buffers until its next synced write (server/storage/wal:
-    `MustSync`), which proves that the last writes are committed.  A snapshot proves that, too.  So
-    etcd is killed at once if there is a snapshot, if none is needed, or if a seed is being undone.
+    Without a quorum, a graceful stop waits up to 7 s for proposals that cannot be committed, so a
+    kill is faster.  But etcd buffers its commit index until its next synced write
+    (server/storage/wal: `MustSync`), and a kill loses that index.  The reseed needs it as proof
+    that the last writes are committed, unless a snapshot proves that.
+
+    So etcd is killed at once only if there is a snapshot, if the scheduler needs no copy of the
+    data (`at_once`), or if a seed is being undone.
     """
     model = context.model
     reseed = model.reseed
@@ -85,18 +88,21 @@ def handle_log_read(context: Context) -> Context:
 def handle_unreadable_log(context: Context, reason: str) -> Context:
     """Record that the log cannot be read.  The member is still held, at an unknown position."""
     message = f"the member's log cannot be read: {reason}"
-    return context.with_reseed(log_end=LogEnd(), failed="hold", reason=message).update(
-        log_message=message
-    )
+    unknown_position = LogEnd()
+    context = context.with_reseed(log_end=unknown_position, failed="hold", reason=message)
+    return context.update(log_message=message)
 
 
 def handle_seed_undone(context: Context, command: PutBack) -> Context:
     """Reset the model to the member before the seed, now that its original data is back."""
     reseed = context.model.reseed
-    stale_paths = {command.aside, command.failed, *command.remove}
+    # Update the list of files that reseeds left.  The original data is no longer set aside, and
+    # old failed seeds were deleted.  This seed's data is listed only if etcd has run on it.
+    failed_seed_path = command.failed
+    stale_paths = {command.aside, failed_seed_path, *command.remove}
     kept = [path for path in reseed.kept if path not in stale_paths]
     if reseed.seed_ran:
-        kept.append(command.failed)
+        kept.append(failed_seed_path)
     if reseed.original is not None:
         context = context.update(
             spec=reseed.original.spec,
@@ -105,7 +111,7 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
             outage=reseed.original.outage,
         ).with_reseed(snapshot=reseed.original.snapshot)
     return (
-        context.with_record(seeded=0)
+        context.with_record(seeded=NOT_SEEDED)
         .with_reseed(original=None, undo=False, seed_ran=False, kept=tuple(kept))
         .update(log_message="moved the member's original data back")
     )
@@ -123,15 +129,20 @@ def end_hold(context: Context) -> Context:
     """Clear the state of the hold and earlier crashes, so that etcd can start again."""
     reseed = context.model.reseed
     outage = context.model.outage
+    # After Release the attempt is over, and its snapshot is not needed.  If the hold ends only
+    # because it could not be saved, the attempt continues.
+    snapshot = None if reseed.released else reseed.snapshot
+    # A member that was removed or has lost its log must still never restart.
+    permanent_outage = outage if outage and outage.final else None
     return context.with_reseed(
-        snapshot=None if reseed.released else reseed.snapshot,
+        snapshot=snapshot,
         log_end=None,
         measuring=False,
         extend=None,
         seed=None,
     ).update(
         crashes=Crashes(),
-        outage=outage if outage and outage.final else None,
+        outage=permanent_outage,
         log_message="no longer held",
     )
 
@@ -149,7 +160,9 @@ def plan_hold(context: Context) -> Context:
     if model.under_way(*DATA_OPERATIONS):
         return context
     if reseed.undo:
-        return context if reseed.undo_failed else context.ask(_undo_seed_command(model))
+        if reseed.undo_failed:
+            return context  # the scheduler's next command causes a retry
+        return context.ask(_undo_seed_command(model))
     if model.record.held is not None and reseed.log_end is None:
         return context.ask(ReadLog(data_directory=model.data_directory))
     return context
@@ -157,11 +170,9 @@ def plan_hold(context: Context) -> Context:
 
 def plan_cancel(context: Context) -> Context:
     """Cancel the operation on the stopped member's data, if one is in progress and can stop."""
-    return (
-        context.ask(CancelWork(), every=1.0)
-        if context.model.under_way(*DATA_OPERATIONS)
-        else context
-    )
+    if not context.model.under_way(*DATA_OPERATIONS):
+        return context
+    return context.ask(CancelWork(), every=1.0)
 
 
 def _undo_seed_command(model: Model) -> PutBack:
@@ -184,35 +195,43 @@ def _undo_seed_command(model: Model) -> PutBack:
 def handle_discard(context: Context, command: Discard) -> Context:
     """Mark the files of old reseeds for deletion, as the scheduler requests.
 
-    Nothing is marked unless the member serves, or while its seed may still be undone.
+    Those files may be the last copy of the data, so nothing is marked unless the member serves.  A
+    seed that is newer than the current cluster may still be undone, which needs the original data,
+    so nothing is marked then either.
     """
     model = context.model
     record = model.record
     context = context.with_reseed(report_due=True)
-    if model.phase != "running" or record.held is not None or record.seeded > command.in_force:
+    cluster_generation = command.in_force
+    seed_may_be_undone = record.seeded > cluster_generation
+    if model.phase != "running" or record.held is not None or seed_may_be_undone:
         return context
     # Data that was seeded for the current cluster is now the member's own data.
-    context = context.with_record(seeded=0).with_reseed(original=None)
-    return _mark_for_deletion(
-        context, _unused_paths(context.model, command.before, model.reseed.kept)
-    )
+    context = context.with_record(seeded=NOT_SEEDED).with_reseed(original=None)
+    old_paths = _unused_paths(context.model, model.reseed.kept, below_generation=command.before)
+    return _mark_for_deletion(context, old_paths)
 
 
 def discard_old_snapshots(context: Context) -> Context:
     """Mark the snapshots of all but the newest generations for deletion."""
     model = context.model
     snapshots = [path for path in model.reseed.kept if path.startswith(f"{FOLDER}/")]
-    return _mark_for_deletion(context, _unused_paths(model, oldest_to_keep(snapshots), snapshots))
+    old_paths = _unused_paths(model, snapshots, below_generation=oldest_to_keep(snapshots))
+    return _mark_for_deletion(context, old_paths)
 
 
-def _unused_paths(model: Model, before: int, paths: Iterable[str]) -> tuple[str, ...]:
-    """Return the paths of generations below `before`, except snapshots that may become a seed."""
+def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) -> tuple[str, ...]:
+    """Return the `paths` of earlier generations, except snapshots that may still become a seed.
+
+    A path without a generation in its name (generation 0) is never returned.
+    """
     reseed = model.reseed
-    original = reseed.original.snapshot if reseed.original is not None else None
-    needed = {
-        snapshot.path for snapshot in (reseed.snapshot, reseed.extended, original) if snapshot
-    }
-    return tuple(path for path in paths if 0 < generation_of(path) < before and path not in needed)
+    snapshot_before_seed = reseed.original.snapshot if reseed.original is not None else None
+    possible_seeds = (reseed.snapshot, reseed.extended, snapshot_before_seed)
+    needed = {snapshot.path for snapshot in possible_seeds if snapshot}
+    return tuple(
+        path for path in paths if 0 < generation_of(path) < below_generation and path not in needed
+    )
 
 
 def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
@@ -221,18 +240,19 @@ def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
 
 
 def reclaimable_space(model: Model) -> Room:
-    """Return the container's disk limit, and the files that may be deleted for it, oldest first."""
+    """Return the container's disk limit, and the files that may be deleted for it, oldest first.
+
+    These are the snapshots and data directories that reseeds left.  A snapshot that is being
+    uploaded as a backup must stay, and so must the data that an undo of the seed would move back.
+    """
     assert model.task is not None
     reseed = model.reseed
     backup = model.backup.command
     needed = {backup.kept.path} if isinstance(backup, BackupKept) else set()
     if reseed.original is not None:
         needed.add(aside_path(model, reseed.original.generation))
-    deletable = [
-        path
-        for path in _unused_paths(model, model.record.generation + 1, reseed.kept)
-        if path not in needed
-    ]
+    unused = _unused_paths(model, reseed.kept, below_generation=model.record.generation + 1)
+    deletable = [path for path in unused if path not in needed]
     deletable.sort(key=generation_of)
     return Room(
         limit=model.task.disk_bytes,
@@ -251,7 +271,9 @@ def plan_removal(context: Context) -> Context:
         return context
     space = reclaimable_space(context.model)
     if not reseed.to_delete:
-        if not space.limit or not (space.spare or space.set_aside):
+        # Nothing is marked, so the command would only check the disk usage against the limit.
+        has_deletable_files = bool(space.spare or space.set_aside)
+        if not space.limit or not has_deletable_files:
             return context
         if context.now < reseed.space_check_at:
             return context.wake_by(reseed.space_check_at)
@@ -265,9 +287,10 @@ def handle_kept_removed(context: Context) -> Context:
     paths = event_of(context, KeptRemoved).paths
     original = context.model.reseed.original
     if original is not None and original.snapshot is not None and original.snapshot.path in paths:
-        # The original snapshot may be deleted while the seed is restored from the extended one.
+        # While a seed is restored from the extended snapshot, the plain one may be deleted.  Forget
+        # it here too, or an undo of the seed would bring back a snapshot that has no file.
         context = context.with_reseed(original=evolve(original, snapshot=None))
-    return _forget_deleted(context, paths, "deleted to free space")
+    return _forget_deleted(context, paths, log_prefix="deleted to free space")
 
 
 def _forget_deleted(context: Context, paths: tuple[str, ...], log_prefix: str) -> Context:
@@ -283,4 +306,6 @@ def handle_deletion_result(context: Context, command: RemoveKept, error: str) ->
     context = context.with_reseed(to_delete=remaining)
     if error:
         return context.update(log_message=f"old snapshots and data cannot be deleted: {error}")
-    return _forget_deleted(context, command.paths, "removed") if command.paths else context
+    if not command.paths:
+        return context  # it was only the periodic check of the disk usage
+    return _forget_deleted(context, command.paths, log_prefix="removed")

@@ -179,6 +179,10 @@ class Held:
         return f"held by epoch {self.epoch}, generation {self.generation}"
 
 
+NOT_SEEDED = 0
+"""The value of `ExecutorRecord.seeded` while the member's own data is in place."""
+
+
 @frozen(kw_only=True)
 class ExecutorRecord:
     """The state that the executor saves in its sandbox."""
@@ -275,8 +279,7 @@ class Reseed:
     """The last report that was sent."""
 
     def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
-        """Return the snapshot or the extended snapshot with this hash, or None if neither has
-        it."""
+        """Return the member's plain or extended snapshot that has this hash, or None."""
         for snapshot in (self.snapshot, self.extended):
             if snapshot and snapshot.sha256 == sha256:
                 return snapshot
@@ -374,8 +377,12 @@ class Model(Stateful):
 
     @property
     def outage_to_report(self) -> Outage | None:
-        """Return the outage, unless a hold or the end of the task explains why etcd is down."""
-        return self.outage if self.record.held is None and self.final_status is None else None
+        """Return why etcd is down, or None if there is no outage that the scheduler must know.
+
+        While the member is held for a reseed or its task is stopping, etcd is meant to be down.
+        """
+        meant_to_be_down = self.record.held is not None or self.final_status is not None
+        return None if meant_to_be_down else self.outage
 
 
 @frozen(kw_only=True, slots=False)

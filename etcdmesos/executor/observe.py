@@ -48,7 +48,7 @@ from etcdmesos.executor.holding import (
     handle_undo_failure,
     handle_unreadable_log,
 )
-from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Task
+from etcdmesos.executor.model import NOT_SEEDED, Context, Held, LogEnd, Model, Process, Task
 from etcdmesos.executor.settings import (
     LONG_OUTAGE_PROBE_INTERVAL,
     LONG_OUTAGE_SECONDS,
@@ -73,7 +73,11 @@ from etcdmesos.statemachine.step import Command
 
 
 def handle_subscribed(context: Context) -> Context:
-    """Record the new subscription.  The agent has the updates listed in it; the others are due."""
+    """Record that the agent has accepted the subscription.
+
+    With it, the agent has accepted the status updates that the SUBSCRIBE call listed.  All other
+    queued updates may be sent immediately.
+    """
     command = context.ended
     listed_uuids = (
         [update.uuid for update in command.updates] if isinstance(command, Subscribe) else []
@@ -162,7 +166,8 @@ def _disk_limit_bytes(task_info: str) -> int:
         resources = [*info["resources"], *info["executor"]["resources"]]
         disks = [resource for resource in resources if resource["name"] == "disk"]
         volumes = [disk for disk in disks if "persistence" in disk.get("disk", {})]
-        return int(sum(disk["scalar"]["value"] for disk in volumes or disks) * 1024 * 1024)
+        mebibytes = sum(disk["scalar"]["value"] for disk in volumes or disks)
+        return int(mebibytes * 1024 * 1024)
     except (ValueError, KeyError, TypeError):
         return 0
 
@@ -170,7 +175,8 @@ def _disk_limit_bytes(task_info: str) -> int:
 def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
     """Keep etcd from starting in a task that restores a backup or reads a former member's data."""
     held = Held(epoch=spec.epoch, generation=spec.generation)
-    # Only a former member's data has a log that must be read.
+    # A former member's data has a log, and None causes it to be read.  A task that restores a
+    # backup has no data yet, so its log counts as read and empty.
     log_end = None if spec.data_from else LogEnd()
     return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=log_end)
 
@@ -198,7 +204,8 @@ def handle_etcd_started(context: Context) -> Context:
     context = context.with_etcd(
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
-    return context.with_reseed(seed_ran=context.model.record.seeded != 0).update(
+    runs_on_seed = context.model.record.seeded != NOT_SEEDED
+    return context.with_reseed(seed_ran=runs_on_seed).update(
         log_message=f"etcd is running as process {event.pid}"
     )
 
@@ -214,7 +221,8 @@ def mark_serving(context: Context) -> Context:
     """Record that etcd serves as a voter.  The first time, schedule the restore tool's download."""
     health = context.model.etcd.health
     leader = health.leader if health else ""
-    needs_tool = not context.model.served and context.model.settings.tool is not None
+    first_time = not context.model.served
+    needs_tool = first_time and context.model.settings.tool is not None
     return context.update(
         served=True,
         fetch_tool_at=context.now + TOOL_FETCH_DELAY if needs_tool else context.model.fetch_tool_at,
@@ -229,6 +237,7 @@ def handle_member_probed(context: Context) -> Context:
     if event.run != etcd.run or etcd.process is not Process.ALIVE:
         return context
     health = event.health
+    # An etcd that responds has data and is not down, whether or not it serves.
     context = context.update(
         cluster_id=health.cluster_id, member_id=health.member_id, had_data=True, outage=None
     )
@@ -262,10 +271,10 @@ def _probe_interval(model: Model, now: float) -> float:
     if etcd.not_serving_since is not None and now - etcd.not_serving_since >= LONG_OUTAGE_SECONDS:
         return LONG_OUTAGE_PROBE_INTERVAL
     age = now - etcd.started_at
-    return next(
-        (interval for max_age, interval in STARTUP_PROBE_INTERVALS if age < max_age),
-        NOT_SERVING_PROBE_INTERVAL,
-    )
+    for max_age, interval in STARTUP_PROBE_INTERVALS:
+        if age < max_age:
+            return interval
+    return NOT_SERVING_PROBE_INTERVAL
 
 
 # Command results that have no event of their own
@@ -293,25 +302,19 @@ def handle_command_result(context: Context) -> Context:
     event = context.event
     etcd = context.model.etcd
     assert isinstance(event, OUTCOMES)
+    error = getattr(event, "reason", "")  # empty after a success
     match event.command:
         case SendUpdate(update=update):
             return _handle_update_result(
                 context, update.uuid, accepted=isinstance(event, CommandDone)
             )
         case ProbeMember(run=run) if run == etcd.run:
-            # An etcd that denies access is alive, but that says nothing about whether it serves.
-            denied = is_auth_or_tls_error(getattr(event, "reason", ""))
-            if (
-                etcd.process is Process.ALIVE
-                and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS
-            ):
-                context = context.update(outage=None)
-            return _schedule_next_probe(context if denied else _mark_not_serving(context))
+            return _handle_probe_failure(context, error)
         case Subscribe():
             # The command was dropped because the record could not be saved.  Retry after a pause.
             return context.with_link(retry_at=context.now + UPDATE_RETRY_SECONDS)
         case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
-            return context.with_etcd(last_signal=0)
+            return context.with_etcd(last_signal=0)  # forget the signal, so that it is sent again
         case SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
             return context.with_etcd(stopping=True)
         case StartEtcd() if start_failed(context):
@@ -319,28 +322,43 @@ def handle_command_result(context: Context) -> Context:
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
             return _handle_reseed_result(context, event.command, event)
         case WriteExtended(order=extend):
-            return handle_extend_failure(context, extend, getattr(event, "reason", ""))
+            return handle_extend_failure(context, extend, error)
         case RemoveKept() as command:
-            return handle_deletion_result(context, command, getattr(event, "reason", ""))
+            return handle_deletion_result(context, command, error)
         case InstallCertificate():
-            return handle_install_result(context, getattr(event, "reason", ""))
+            return handle_install_result(context, error)
         case FetchTool() if not isinstance(event, CommandDone):
             return context.update(fetch_tool_at=context.now + TOOL_RETRY_SECONDS)
         case SendBackup(name=name):
-            reason = getattr(event, "reason", "")
-            return handle_upload_failure(context, name, reason)
+            return handle_upload_failure(context, name, error)
         case _:
             return context
+
+
+def _handle_probe_failure(context: Context, error: str) -> Context:
+    """Record that a request for etcd's status failed, and schedule the next one."""
+    etcd = context.model.etcd
+    # Without a quorum, etcd before 3.6 does not open its client port.  So a process that has run
+    # for a while no longer counts as down, although it does not answer.
+    if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS:
+        context = context.update(outage=None)
+    # An etcd that denies access is alive, but that says nothing about whether it serves.
+    if not is_auth_or_tls_error(error):
+        context = _mark_not_serving(context)
+    return _schedule_next_probe(context)
 
 
 def _handle_reseed_result(
     context: Context, command: Command, event: CommandDone | CommandFailed | CommandUnknown
 ) -> Context:
-    """Apply the result of a reseed operation.  Only PutBack reports a success this way."""
+    """Apply the failure of a reseed operation, or the success of undoing a seed (PutBack).
+
+    The other operations report their success with an event of their own.
+    """
     reason = "" if isinstance(event, CommandDone) else event.reason
-    if isinstance(command, SaveSnapshot):
-        return handle_snapshot_failure(context, command.generation, reason)
     match command:
+        case SaveSnapshot():
+            return handle_snapshot_failure(context, command.generation, reason)
         case ReadLog():
             return handle_unreadable_log(context, reason)
         case RunCopy():
@@ -375,6 +393,7 @@ def roll_back_record(context: Context) -> Context:
     # Keep the epoch and the generation in memory, so that old commands are still rejected.
     record = evolve(saved, epoch=unsaved.epoch, generation=unsaved.generation)
     context = context.update(record=record, log_message="the record could not be saved")
-    if unsaved.held is None or saved.held is not None:
+    hold_was_lost = unsaved.held is not None and saved.held is None
+    if not hold_was_lost:
         return context
     return context.with_reseed(failed="hold", reason="the record could not be saved")

@@ -14,7 +14,7 @@ from etcdmesos.executor.certificates import handle_describe_certificates, handle
 from etcdmesos.executor.commands import SearchLog, SendMessage
 from etcdmesos.executor.events import LogSearched, MessageReceived
 from etcdmesos.executor.holding import handle_discard
-from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Reseed
+from etcdmesos.executor.model import NOT_SEEDED, Context, Held, LogEnd, Model, Process, Reseed
 from etcdmesos.protocol.orders import (
     Backup,
     BadMessage,
@@ -48,21 +48,25 @@ from etcdmesos.statemachine.context import event_of
 
 
 def _request_log_check(context: Context, *, v2_store: bool = False) -> Context:
-    """Record that the scheduler wants a check of the log, or of the v2 store."""
+    """Record that the scheduler asks whether the next minor version of etcd could start here.
+
+    The check searches the write-ahead log, or with `v2_store` looks for keys of etcd's v2 API.
+    """
     check = evolve(context.model.log_check, requested=True, v2_store=v2_store)
     return context.update(log_check=check)
 
 
 def handle_log_searched(context: Context) -> Context:
-    """Record the result of the log check until it can be reported."""
+    """Record why a newer etcd could not start on this data, or "" if it could, for the report."""
     blocker = event_of(context, LogSearched).obstacle
     return context.update(log_check=evolve(context.model.log_check, blocker=blocker))
 
 
 def plan_log_check(context: Context) -> Context:
-    """Report a finished check of the log, and start one that the scheduler has requested."""
+    """Report whether a newer etcd could start on the data, and start a requested check of that."""
     model = context.model
     check = model.log_check
+    # None means that there is no result.  "" is a result: nothing blocks the upgrade.
     if check.blocker is not None and model.link.subscribed:
         assert model.task is not None
         report = LogReport(task_id=model.task.id, obstacle=check.blocker)
@@ -101,7 +105,8 @@ def handle_message(context: Context) -> Context:
         )
         return context.with_reseed(report_due=True).update(log_message=message)
     if command.epoch > record.epoch:
-        # An extension may have failed only because the scheduler that served its revisions exited.
+        # A new scheduler has taken over.  Extending the snapshot downloads revisions from the
+        # scheduler, so it may have failed only because the previous one exited.  Forget that.
         context = _clear_failure(context, ExtendSnapshot)
     context = context.with_record(epoch=command.epoch)
     if model.final_status is not None:
@@ -123,6 +128,7 @@ def handle_message(context: Context) -> Context:
 
 def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
     """Apply a reseed command unless its attempt is over.  It gets a report in any case."""
+    # If undoing a seed has failed, every reseed command causes a retry.
     context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
     kind = command_type_name(type(command))
@@ -182,13 +188,13 @@ def fail_command(context: Context, kind: type[Order], reason: str) -> Context:
 
 
 def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
-    """Request a snapshot of the running etcd, unless there is one or the command is delayed."""
+    """Request a snapshot of the running etcd, unless there is one already.
+
+    The command is ignored if a later one has overtaken it, which has held or seeded the member.
+    """
     model = context.model
-    delayed = (
-        model.record.held is not None
-        or model.reseed.accepted_seed_generation == model.record.generation
-    )
-    if delayed or model.reseed.snapshot is not None:
+    overtaken = model.record.held is not None or _seed_was_accepted(model)
+    if overtaken or model.reseed.snapshot is not None:
         return context
     if model.etcd.process is not Process.ALIVE:
         return fail_command(context, TakeSnapshot, "etcd is not running")
@@ -196,11 +202,17 @@ def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
     return context.with_reseed(snapshot_wanted=True, user_token=command.user_token)
 
 
+def _seed_was_accepted(model: Model) -> bool:
+    """Return whether a Seed command was already accepted in the current reseed attempt."""
+    return model.reseed.accepted_seed_generation == model.record.generation
+
+
 def _handle_hold(context: Context, command: Hold) -> Context:
     """Record the hold, which makes the chart stop etcd and keep it stopped."""
     if context.model.reseed.accepted_seed_generation == command.generation:
-        return context  # delayed: Seed has overtaken this command
-    context = _confirm_or_undo_seed(context, command.in_force).with_reseed(at_once=command.at_once)
+        return context  # this command is late: Seed, which follows it, has already arrived
+    context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
+    context = context.with_reseed(at_once=command.at_once)
     return context.with_record(held=Held(epoch=command.epoch, generation=command.generation))
 
 
@@ -208,11 +220,12 @@ def _handle_measure_copy(context: Context) -> Context:
     """Request a snapshot from a copy of the held member's data, unless it has a complete one."""
     model = context.model
     reseed = model.reseed
-    if reseed.accepted_seed_generation == model.record.generation:
-        return context  # delayed: Seed has overtaken this command
+    if _seed_was_accepted(model):
+        return context  # this command is late: Seed, which follows it, has already arrived
     if model.record.held is None:
         return fail_command(context, MeasureCopy, "not held")
-    if reseed.measuring or _has_complete_snapshot(reseed):
+    already_in_progress = reseed.measuring
+    if already_in_progress or _has_complete_snapshot(reseed):
         return context
     return _clear_failure(context, MeasureCopy).with_reseed(measuring=True, extend=None)
 
@@ -221,14 +234,15 @@ def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
     """Request the download of a backup into the held member's sandbox."""
     model = context.model
     reseed = model.reseed
-    if reseed.accepted_seed_generation == model.record.generation:
-        return context  # delayed: Seed has overtaken this command
+    if _seed_was_accepted(model):
+        return context  # this command is late: Seed, which follows it, has already arrived
     if model.record.held is None:
         return fail_command(context, FetchBackup, "not held")
     if reseed.snapshot is not None and reseed.snapshot.sha256 == command.sha256:
         return context  # already downloaded
     if reseed.fetch is not None and reseed.fetch.url == command.url:
         return context  # in progress
+    # `measuring` stands for any work that produces the member's snapshot, including a download.
     return _clear_failure(context, FetchBackup).with_reseed(
         measuring=True, fetch=command, extend=None
     )
@@ -238,13 +252,16 @@ def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Contex
     """Request that the held member's snapshot is extended with revisions from the change log."""
     model = context.model
     reseed = model.reseed
-    if reseed.accepted_seed_generation == model.record.generation:
-        return context  # delayed: Seed has overtaken this command
+    if _seed_was_accepted(model):
+        return context  # this command is late: Seed, which follows it, has already arrived
     if model.record.held is None:
         return fail_command(context, ExtendSnapshot, "not held")
-    if reseed.snapshot is None or reseed.measuring or reseed.original is not None:
+    snapshot_is_being_replaced = reseed.measuring
+    data_is_set_aside = reseed.original is not None  # an earlier seed has not been undone yet
+    if reseed.snapshot is None or snapshot_is_being_replaced or data_is_set_aside:
         return fail_command(context, ExtendSnapshot, "there is no snapshot to extend")
-    if (reseed.extended or reseed.snapshot).committed >= command.revision:
+    newest_snapshot = reseed.extended or reseed.snapshot
+    if newest_snapshot.committed >= command.revision:
         return context  # the snapshot already has these revisions
     if reseed.extend is not None and reseed.extend.url == command.url:
         return context  # in progress
@@ -252,7 +269,10 @@ def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Contex
 
 
 def _has_complete_snapshot(reseed: Reseed) -> bool:
-    """Return whether there is a snapshot that has the whole log, as far as the log is known."""
+    """Return whether the member has a snapshot that contains every entry of its raft log.
+
+    Until the end of the log has been read, any snapshot counts as complete.
+    """
     snapshot = reseed.snapshot
     log_end = reseed.log_end
     if snapshot is None:
@@ -265,7 +285,7 @@ def _handle_seed(context: Context, command: Seed) -> Context:
     model = context.model
     reseed = model.reseed
     if reseed.accepted_seed_generation == command.generation:
-        return context
+        return context  # a repetition; one token must never create two clusters
     if model.record.held is None:
         return fail_command(context, Seed, "not held")
     if reseed.original is not None:
@@ -281,20 +301,22 @@ def _handle_seed(context: Context, command: Seed) -> Context:
 
 def _handle_release(context: Context, command: Release) -> Context:
     """End the hold, so that etcd restarts on the member's own data."""
-    context = _confirm_or_undo_seed(context, command.in_force)
+    context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
     return context.with_record(held=None).with_reseed(released=True, extend=None, extended=None)
 
 
 def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
     """Keep a seed that became the current cluster, and undo the seed of an abandoned attempt.
 
-    A seed up to `cluster_generation` is now the member's own data.  A Seed command that has not
-    been carried out yet is dropped.
+    A seed is a snapshot that was restored in place of the member's data.  If its generation is at
+    most that of the current cluster, it is now the member's own data.  Otherwise the original data
+    must be moved back.  A Seed command that has not been carried out yet is dropped.
     """
-    record = context.model.record
-    if record.seeded and record.seeded <= cluster_generation:
-        return context.with_record(seeded=0).with_reseed(original=None, seed=None)
-    return context.with_reseed(seed=None, undo=context.model.reseed.original is not None)
+    seed_generation = context.model.record.seeded
+    if seed_generation != NOT_SEEDED and seed_generation <= cluster_generation:
+        return context.with_record(seeded=NOT_SEEDED).with_reseed(original=None, seed=None)
+    data_is_set_aside = context.model.reseed.original is not None
+    return context.with_reseed(seed=None, undo=data_is_set_aside)
 
 
 def _clear_failure(context: Context, kind: type[Order]) -> Context:
@@ -322,11 +344,11 @@ def plan_reseed_report(context: Context) -> Context:
     reseed = model.reseed
     if model.task is None or not model.link.subscribed:
         return context
-    if not reseed.report_due and (
-        reseed.last_report is None or _build_report(model) == reseed.last_report
-    ):
-        return context
+    if not reseed.report_due and reseed.last_report is None:
+        return context  # no scheduler has ever asked
     report = _build_report(model)
+    if not reseed.report_due and report == reseed.last_report:
+        return context
     return context.with_reseed(report_due=False, last_report=report).emit(
         SendMessage(data=encode(report))
     )

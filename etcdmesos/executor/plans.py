@@ -60,6 +60,7 @@ def plan_start(context: Context) -> Context:
         return context
     run = etcd.run + 1
     disk_bytes = model.task.disk_bytes if model.task is not None else 0
+    is_first_start = run == 1
     return context.with_etcd(process=Process.ASKED, run=run).emit(
         StartEtcd(
             run=run,
@@ -72,7 +73,7 @@ def plan_start(context: Context) -> Context:
                 version=model.etcd_version,
             ),
             memory=int(model.memory * ETCD_MEMORY_SHARE),
-            after=_peer_to_wait_for(model.spec) if run == 1 else None,
+            after=_peer_to_wait_for(model.spec) if is_first_start else None,
         )
     )
 
@@ -84,12 +85,14 @@ def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
     answers on that port.  Members that start at the same moment would all wait for that timeout,
     so they start in the order of the list.
     """
-    if spec.initial_cluster_state != "new" or spec.data_from:
+    bootstraps = spec.initial_cluster_state == "new" and not spec.data_from
+    if not bootstraps:
         return None
     earlier_peers = takewhile(lambda peer: peer[0] != spec.name, _initial_peers(spec))
     earlier_urls = [url for _, url in earlier_peers]
     if not earlier_urls:
         return None
+    # Later members wait longer, so they still start one by one if the first is missing.
     return AwaitedPeer(url=earlier_urls[-1], seconds=BOOTSTRAP_WAIT * len(earlier_urls))
 
 
@@ -133,7 +136,7 @@ def plan_stop(context: Context) -> Context:
         stop_signal = signal.SIGTERM
         context = context.wake_by(model.kill_at)
     if etcd.last_signal in (stop_signal, signal.SIGKILL):
-        return context
+        return context  # this signal or a stronger one was sent already
     commands_before = context.commands
     context = context.ask(SignalEtcd(run=etcd.run, signal=stop_signal))
     # `ask` sends nothing while the same command is in progress or waits for a retry.
@@ -148,15 +151,15 @@ def exit_executor(context: Context) -> Context:
     """
     model = context.model
     if not model.link.ever_subscribed:
-        reason = (
-            f"not subscribed: {model.link.reason}"
-            if model.link.reason
-            else "no agent was reachable"
-        )
+        if model.link.reason:
+            reason = f"not subscribed: {model.link.reason}"
+        else:
+            reason = "no agent was reachable"
         return context.emit(Exit(status=1, reason=model.log_message or reason))
-    status = model.final_status
-    failed = status is not None and status.state == "TASK_FAILED"
-    return context.emit(Exit(status=0, reason=status.message if status and failed else ""))
+    final_status = model.final_status
+    if final_status is not None and final_status.state == "TASK_FAILED":
+        return context.emit(Exit(status=0, reason=final_status.message))
+    return context.emit(Exit(status=0, reason=""))
 
 
 # etcd's arguments.  Every option that matters is set explicitly, whatever its default is.
@@ -180,12 +183,13 @@ def command_line(
     refuses one that is given under both its old and its new name.
     """
     set_by_operator = set(map(option_name, spec.options))
+    log_limits = [
+        argument
+        for argument in log_arguments(memory, disk, version)
+        if option_name(argument) not in set_by_operator
+    ]
     return (
-        *(
-            argument
-            for argument in log_arguments(memory, disk, version)
-            if option_name(argument) not in set_by_operator
-        ),
+        *log_limits,
         *tls_arguments(spec, key_file, version),
         *member_arguments(spec, data_directory),
     )
@@ -211,7 +215,7 @@ def member_arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
         "strict-reconfig-check": "true",
         # Off by default in 3.4: a member that was cut off would depose the leader on its return.
         "pre-vote": "true",
-        # 3.4 would write another format, and to journald where there is one.
+        # By default, 3.4 logs in another format, and to journald where there is one.
         "logger": "zap",
         "log-outputs": "stderr",
     }
@@ -238,12 +242,16 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
         return ()
     entries_in_memory = int(memory * RAFT_LOG_MEMORY_SHARE / MAX_REQUEST_BYTES)
     entries_on_disk = int(disk * RECENT_LOG_SHARE / MAX_REQUEST_BYTES)
-    max_entries = min(
-        entries_in_memory // 3 if memory else 10_000, entries_on_disk if disk else 10_000, 10_000
-    )
+    max_entries = 10_000
+    if memory:
+        # The remaining two thirds are left for the entries with which followers catch up.
+        max_entries = min(max_entries, entries_in_memory // 3)
+    if disk:
+        max_entries = min(max_entries, entries_on_disk)
     snapshot_count = max(max_entries, 10)
     options = [f"--snapshot-count={snapshot_count}"]
-    if memory:  # versions without this option always keep 5,000 more
+    if memory:
+        # Versions of etcd that lack this option always keep 5,000 such entries.
         catch_up_entries = min(max(entries_in_memory - snapshot_count, 20), 5_000)
         options += option_arguments("snapshot-catchup-entries", catch_up_entries, version)
     if disk and (wal_files := DiskBudget(size=disk).log_files) < DEFAULT_KEPT_LOG_FILES:
@@ -259,6 +267,7 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
         certificate=CERTIFICATE,
         key=key_file,
         authorities=AUTHORITIES,
+        # External members lack our members' name in their certificates.  "" requires no name.
         members_name="" if spec.any_peer else spec.members_name,
         version=version,
     )

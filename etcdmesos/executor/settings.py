@@ -37,8 +37,11 @@ class Settings:
 
     @property
     def max_stop_seconds(self) -> float:
-        """Return how long stopping etcd may take, so that there is still time to report its
-        exit."""
+        """Return how long etcd may take to stop when the executor is shut down.
+
+        The agent kills the executor after `shutdown_grace`.  A fifth of that, at most 2 s, is
+        reserved for reporting etcd's exit.
+        """
         return self.shutdown_grace - min(2.0, 0.2 * self.shutdown_grace)
 
 

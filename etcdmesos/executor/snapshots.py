@@ -48,18 +48,21 @@ def handle_snapshot_saved(context: Context) -> Context:
     reseed = model.reseed
     snapshot = event.snapshot
     if isinstance(context.ended, RunCopy):
+        # etcd on the copy has also applied the log entries that are not known to be committed.
         snapshot = evolve(snapshot, tail=context.ended.tail)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept).update(log_message=message)
-    if event.of_copy and not reseed.measuring:
-        return context  # no longer wanted
-    if event.of_copy:
+    from_running_etcd = not event.of_copy  # otherwise from a copy of the data, or from a backup
+    if not from_running_etcd:
+        if not reseed.measuring:
+            return context  # the scheduler no longer wants it
         context = context.with_reseed(measuring=False, fetch=None)
     # A snapshot for an earlier attempt is valid only if the hold has kept the data from changing.
     outdated = event.generation != model.record.generation and model.record.held is None
-    redundant = reseed.snapshot is not None and not event.of_copy
-    if reseed.released or outdated or redundant:
+    redundant = reseed.snapshot is not None and from_running_etcd
+    attempt_is_over = reseed.released
+    if attempt_is_over or outdated or redundant:
         return context
     context = context.with_reseed(snapshot=snapshot, snapshot_wanted=False, extended=None)
     return discard_old_snapshots(context)
@@ -74,17 +77,23 @@ def handle_snapshot_extended(context: Context) -> Context:
     context = context.with_reseed(kept=kept).update(log_message=message)
     command = context.ended
     if not isinstance(command, WriteExtended) or command.order != reseed.extend:
-        return context
-    # The change log has only committed revisions, so the uncommitted tail now starts after them.
+        return context  # the request was cancelled, or replaced by another
     tail = command.snapshot.tail
-    tail = tail and evolve(tail, after_revision=command.order.revision)
+    if tail is not None:
+        # The tail is the part of a snapshot that is not known to be committed.  The change log has
+        # only committed revisions, so the tail now starts after them.
+        tail = evolve(tail, after_revision=command.order.revision)
     return context.with_reseed(extend=None, extended=evolve(snapshot, tail=tail))
 
 
 def handle_extend_failure(context: Context, command: ExtendSnapshot, reason: str) -> Context:
-    """Record that extending the snapshot failed.  Only the scheduler that asked is informed."""
+    """Record that adding the change log's revisions to the snapshot failed.
+
+    The scheduler that asked also serves those revisions, so its exit may be the cause.  The failure
+    is therefore not reported to a scheduler that has taken over since.
+    """
     if context.model.reseed.extend != command:
-        return context
+        return context  # the request was cancelled, or replaced by another
     context = context.with_reseed(extend=None)
     same_scheduler = command.epoch == context.model.record.epoch
     return fail_command(context, ExtendSnapshot, reason) if same_scheduler else context
@@ -140,13 +149,15 @@ def plan_snapshot_work(context: Context) -> Context:
     assert model.spec is not None
     operation = model.under_way(*DATA_OPERATIONS)
     if model.record.held is None and operation:
-        return plan_cancel(context)
+        return plan_cancel(context)  # the hold has ended, and etcd waits to restart
     if isinstance(operation, WriteExtended):
-        return context if operation.order == reseed.extend else plan_cancel(context)
+        still_wanted = operation.order == reseed.extend
+        return context if still_wanted else plan_cancel(context)
     if reseed.extend is not None:
         return context if operation else _start_extension(context, reseed.extend)
     if reseed.fetch is not None:
         return _plan_fetch(context, reseed.fetch)
+    # What remains is to run etcd on a copy.  That etcd uses the member's certificate, too.
     if operation or lacks_certificate(model):
         return context
     generation = model.record.generation
@@ -173,10 +184,16 @@ def _unconfirmed_tail(log_end: LogEnd, live_snapshot: SavedSnapshot | None) -> T
     etcd applies only committed entries, so whatever is in its database or in a snapshot of the
     running etcd is committed.
     """
-    committed_index = max(log_end.commit_index, live_snapshot.applied_index if live_snapshot else 0)
-    revision = max(1, log_end.revision, live_snapshot.revision if live_snapshot else 0)
-    tail = Tail(after_index=committed_index, after_revision=revision, term=log_end.last_term)
-    return tail if log_end.last_index > committed_index else None
+    committed_index = log_end.commit_index
+    committed_revision = max(1, log_end.revision)  # an empty etcd is at revision 1
+    if live_snapshot is not None:
+        committed_index = max(committed_index, live_snapshot.applied_index)
+        committed_revision = max(committed_revision, live_snapshot.revision)
+    if log_end.last_index <= committed_index:
+        return None
+    return Tail(
+        after_index=committed_index, after_revision=committed_revision, term=log_end.last_term
+    )
 
 
 def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
@@ -200,7 +217,10 @@ def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
 
 
 def _plan_fetch(context: Context, command: FetchBackup) -> Context:
-    """Download the backup.  First cancel a download from another URL: its scheduler may be gone."""
+    """Download the backup from the scheduler, after cancelling any other work on the data.
+
+    That includes a download from another URL, because the scheduler that served it may be gone.
+    """
     generation = context.model.record.generation
     operation = context.model.under_way(*DATA_OPERATIONS)
     if operation:
@@ -239,6 +259,7 @@ def become_seed(context: Context) -> Context:
                 initial_cluster_state="new",
                 restores=False,
             ),
+            # The new cluster has new ids, which the next probe reports.
             cluster_id="",
             member_id="",
             had_data=True,
@@ -269,7 +290,8 @@ def plan_restore(context: Context) -> Context:
     reseed = model.reseed
     spec = model.spec
     if model.under_way(*DATA_OPERATIONS):
-        return plan_cancel(context) if reseed.seed is None else context
+        seed_was_cancelled = reseed.seed is None
+        return plan_cancel(context) if seed_was_cancelled else context
     seed = reseed.seed
     assert seed is not None
     assert spec is not None
@@ -279,6 +301,7 @@ def plan_restore(context: Context) -> Context:
     if reseed.snapshot is not None and chosen != reseed.snapshot:
         # The extended snapshot was chosen, so the plain one may be deleted to free space.
         space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
+    # Remember the member as it is now, so that the seed can be undone.
     original = OriginalMember(
         generation=seed.generation,
         spec=spec,

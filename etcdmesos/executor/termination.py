@@ -47,8 +47,8 @@ def refuse_task(context: Context) -> Context:
     event = event_of(context, TaskLaunched)
     return _fail_task(
         context.update(task=Task(id=event.task_id, info=event.task_info)),
-        launch_blocker(context),
-        INVALID,
+        message=launch_blocker(context),
+        reason=INVALID,
     )
 
 
@@ -65,8 +65,8 @@ def refuse_second_task(context: Context) -> Context:
     return queue_update(
         context,
         StatusContent(state=FAILED, message=message, reason=INVALID),
-        event.task_id,
-        last=False,
+        task_id=event.task_id,
+        last=False,  # the executor keeps running for its first task
     )
 
 
@@ -79,7 +79,8 @@ def fail_preparation(context: Context) -> Context:
 def fail_data_gone(context: Context) -> Context:
     """Fail the task permanently, because etcd has exited and its data is gone.
 
-    A member never starts empty under its old name, as it would have forgotten its votes.
+    A member never starts empty under its old name.  It would have forgotten its raft votes, and
+    could vote twice in one term.
     """
     return _fail_task(mark_etcd_exited(context), DATA_GONE, for_good=True)
 
@@ -87,7 +88,8 @@ def fail_data_gone(context: Context) -> Context:
 def fail_data_missing(context: Context) -> Context:
     """Fail the task permanently, because the data of the member's earlier task was not found.
 
-    A member never starts empty under its old name, as it would have forgotten its votes.
+    A member never starts empty under its old name.  It would have forgotten its raft votes, and
+    could vote twice in one term.
     """
     reason = event_of(context, DataMissing).reason
     return _fail_task(context, f"{DATA_GONE}: {reason}", for_good=True)
@@ -136,7 +138,10 @@ def shorten_grace_for_kill(context: Context) -> Context:
 
 
 def shorten_grace_for_shutdown(context: Context) -> Context:
-    """Shorten etcd's grace period after SHUTDOWN, as the agent's own one applies despite a KILL."""
+    """Shorten etcd's grace period when SHUTDOWN arrives while etcd is already being stopped.
+
+    The agent kills the executor a fixed time after SHUTDOWN, whatever an earlier KILL has allowed.
+    """
     return _shorten_grace(context, context.model.settings.max_stop_seconds)
 
 

@@ -90,7 +90,8 @@ class MemberSpec:
     @property
     def secure(self) -> bool:
         """Return whether the member needs a certificate."""
-        return self.scheme == "https" or self.certified
+        also_accepts_tls_clients = self.certified  # although its URLs begin with http://
+        return self.scheme == "https" or also_accepts_tls_clients
 
     @property
     def peer_url(self) -> str:
@@ -108,8 +109,11 @@ class MemberSpec:
         return f"{self.scheme}://{self.host}:{self.client_port}"
 
     def to_json(self) -> bytes:
-        """Serialize the spec.  Newer fields are omitted while empty: older executors reject
-        them."""
+        """Serialize the spec as JSON.
+
+        Older executors reject a field that they do not know, so newer fields are left out while
+        empty.
+        """
         fields = asdict(self)
         newer_fields = (
             "restores",
@@ -177,7 +181,7 @@ def parse_update_data(update: str) -> Mapping[str, str]:
     so invalid data and values that are not strings are ignored.
     """
     try:
-        data = json.loads(base64.b64decode(update or "e30="))
+        data = json.loads(base64.b64decode(update or "e30="))  # "e30=" is {} in base64
     except (binascii.Error, ValueError):
         return {}
     if not isinstance(data, dict):
@@ -213,6 +217,10 @@ def generation_of(path: str) -> int:
 
 
 def oldest_to_keep(paths: Iterable[str]) -> int:
-    """Return the oldest generation whose files must be kept, or 0 if none of `paths` is old."""
-    generations = sorted({generation_of(path) for path in paths} - {0})
+    """Return the oldest generation whose files must be kept, or 0 if all must be kept.
+
+    `paths` are files that reseeds left.  Those of the newest GENERATIONS_KEPT generations stay.
+    """
+    no_generation = 0
+    generations = sorted({generation_of(path) for path in paths} - {no_generation})
     return generations[-GENERATIONS_KEPT] if len(generations) > GENERATIONS_KEPT else 0

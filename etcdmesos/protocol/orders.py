@@ -450,7 +450,8 @@ class SavedSnapshot:
 
         A snapshot whose index is unknown is accepted, because there may be no other.
         """
-        return not 0 < self.applied_index < index
+        index_is_unknown = self.applied_index <= 0
+        return index_is_unknown or self.applied_index >= index
 
 
 @frozen(kw_only=True)
@@ -487,15 +488,17 @@ class Report:
 
     @property
     def position(self) -> LogPosition:
-        """Return the end of the member's log.
+        """Return the end of the member's raft log.
 
-        The log file lags behind, so the member's snapshot may prove a higher commit index.
+        etcd writes its commit index to the log file with a delay, so the member's snapshot may
+        prove a higher one.
         """
         commit = self.commit_index
         snapshot = self.snapshot
         if snapshot is not None:
-            proven = snapshot.tail.after_index if snapshot.tail else snapshot.applied_index
-            commit = max(commit, proven)
+            # A snapshot's tail is its last entries, which are not known to be committed.
+            proven_commit = snapshot.tail.after_index if snapshot.tail else snapshot.applied_index
+            commit = max(commit, proven_commit)
         last = max(commit, self.last_index)
         return LogPosition(commit_index=commit, last_index=last, last_term=self.last_term)
 

@@ -26,11 +26,13 @@ from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context:
     """Store the cluster that a lookup has found.
 
-    A front that syncs the member list learns of the change itself, and so needs no restart.
+    The front is the server that clients connect to.  It is restarted when the members that it knows
+    differ from the cluster's.  A front that syncs etcd's member list learns of a change itself, so
+    it is recorded as knowing the new members.
     """
     cluster = event.cluster
     running = context.model.running
-    if running is not None and _front_has_followed(context.model.settings, running, cluster):
+    if running is not None and _front_learns_members(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
@@ -39,6 +41,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
         lookup_failure="",
         earlier_lookup_failures=frozenset(),
         running=running,
+        # Once a member requires TLS, the next front uses TLS to all, whatever their URLs say.
         by_scheme=context.model.by_scheme and not uses_tls,
     )
 
@@ -54,7 +57,7 @@ def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
     return context.update(cluster=cluster, checks=current_checks)
 
 
-def _front_has_followed(settings: Settings, running: RunningFront, cluster: Cluster) -> bool:
+def _front_learns_members(settings: Settings, running: RunningFront, cluster: Cluster) -> bool:
     """Return whether the running front learns the members of `cluster` without a restart.
 
     It must sync the member list, and still know at least one member that it can ask.
@@ -69,24 +72,29 @@ def _front_has_followed(settings: Settings, running: RunningFront, cluster: Clus
 
 
 def _front_syncs_members(settings: Settings, running: RunningFront) -> bool:
-    """Return whether the running front updates its endpoints from etcd's member list."""
-    follows = settings.front.syncs_members and running.kind is settings.front.kind
-    return follows and running.cluster.as_listed and not running.omitted
+    """Return whether the running front updates its endpoints from etcd's member list.
+
+    It does not if the list has other addresses than those that the front was started with, or if
+    the front was started without some failing members.
+    """
+    configured_to_sync = settings.front.syncs_members and running.kind is settings.front.kind
+    uses_listed_addresses = running.cluster.as_listed
+    return configured_to_sync and uses_listed_addresses and not running.omitted
 
 
 def handle_cluster_not_found(
     context: Context, event: proxy.ClusterNotFound | CommandFailed[proxy.FindCluster]
 ) -> Context:
-    """Store why the lookup failed.  The last cluster found may still be current."""
+    """Store why the lookup failed.  Keep using the last cluster found, unless it is outdated."""
     model = context.model
+    # Remember the previous failure, so that each is logged only once.
     context = context.update(
         earlier_lookup_failures=model.earlier_lookup_failures | {model.lookup_failure}
     )
     if isinstance(event, CommandFailed):
         return context.update(lookup_failure=event.reason)
-    return _with_cluster(context, None if event.outdated else model.cluster).update(
-        lookup_failure=event.why
-    )
+    usable_cluster = None if event.outdated else model.cluster
+    return _with_cluster(context, usable_cluster).update(lookup_failure=event.why)
 
 
 def handle_front_failure(
@@ -103,7 +111,8 @@ def handle_front_failure(
     failures = 0 if was_stable else model.failures + 1
     delay = exponential_backoff(settings.first_restart_delay, settings.max_restart_delay, failures)
     if isinstance(event, proxy.FrontExited):
-        failure = f"exited with status {event.wait_status}: {event.said}"
+        last_log_line = event.said
+        failure = f"exited with status {event.wait_status}: {last_log_line}"
     else:
         failure = f"cannot be started: {event.reason}"
     context = context.update(failures=failures, start_at=context.now + delay)
@@ -123,11 +132,15 @@ def handle_front_checked(
     running = model.running
     check = event.command if isinstance(event, CommandFailed) else event
     if running is None or running.run != check.run:
-        return context
-    # A failure counts only if the cluster was found since the previous check.
-    failed_checks = running.failed_checks + (model.found_at > running.checked_at)
-    if getattr(event, "well", False) or model.lookup_failure:
-        failed_checks = 0  # a missing cluster is not the front's fault
+        return context  # the check was of an earlier front
+    passed = isinstance(event, proxy.FrontChecked) and event.well
+    # A check also fails while the cluster is down, which is not the front's fault.  So a failure
+    # counts only if a lookup has found the cluster since the previous check.
+    failed_checks = running.failed_checks
+    if passed or model.lookup_failure:
+        failed_checks = 0
+    elif model.found_at > running.checked_at:
+        failed_checks += 1
     return context.update(
         running=evolve(running, checked_at=context.now, failed_checks=failed_checks)
     )
@@ -165,7 +178,7 @@ def handle_stop_asked(context: Context, event: proxy.StopAsked) -> Context:
 
 def exit_requested(context: Context) -> bool:
     """Return whether the proxy was asked to exit."""
-    return context.model.exit_signal != 0
+    return context.model.exit_signal != 0  # 0 until a signal arrives
 
 
 def is_tcp_front(context: Context) -> bool:
@@ -201,10 +214,13 @@ def _restart_reason(model: Model) -> str:
     used_members = cluster.without(running.omitted)
     if cluster.has_users and running.kind is not settings.front.kind_for(used_members):
         return f"authentication is now on, and {running.kind.value} would merge users' watches"
+    # With `by_scheme`, the front connects to http:// URLs without TLS.  The model's value is reset
+    # as soon as a member has an https:// URL.
     if running.by_scheme and not model.by_scheme:
         return "the members now use TLS"
-    if failing := _members_to_omit(model, cluster) - running.omitted:
-        names = ", ".join(voter.name for voter in cluster.voters if voter.id in failing)
+    failing_but_in_use = _members_to_omit(model, cluster) - running.omitted
+    if failing_but_in_use:
+        names = ", ".join(voter.name for voter in cluster.voters if voter.id in failing_but_in_use)
         return f"{names} cannot serve clients"
     if _front_is_unhealthy(model):
         return f"the front failed {running.failed_checks} checks although the cluster is responding"
@@ -222,7 +238,9 @@ def _front_is_unhealthy(model: Model) -> bool:
 def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
     """Return the IDs of the failing members that an etcd front would keep sending clients to.
 
-    Every front skips a member that is down, but only grpc-proxy skips an unresponsive one.
+    Every front skips a member that is down, but only grpc-proxy skips an unresponsive one, and none
+    skips a member without a leader.  A member counts only if it has failed for some time while
+    another passed, so that an election omits none.
     """
     undetected_conditions = {Condition.NO_LEADER}
     if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
@@ -264,27 +282,29 @@ def start_front(context: Context) -> Context:
 def stop_front(context: Context) -> Context:
     """Signal the front to stop gracefully, because it has open connections.
 
-    If it failed its health checks, it may have been wrong about whether the members use TLS.  So
-    the next front tries the other setting of `by_scheme`.
+    A front either uses TLS to all members, or only to those with https:// URLs (`by_scheme`).  The
+    right choice is found by trial: if this front failed its health checks, the next tries the
+    other.
     """
     model = context.model
     if _front_is_unhealthy(model):
         context = context.update(by_scheme=not model.by_scheme)
     kill_at = context.now + model.settings.grace
-    remark = "" if model.exit_signal else _restart_reason(model)
+    log_message = "" if model.exit_signal else _restart_reason(model)
     stop_signal = model.exit_signal or signal.SIGTERM
-    return context.update(kill_at=kill_at, log_message=remark).ask(
+    return context.update(kill_at=kill_at, log_message=log_message).ask(
         proxy.SignalFront(run=model.runs, signal=stop_signal)
     )
 
 
 def find_cluster(context: Context) -> Context:
     """Look up the cluster periodically, and more often while it cannot be found."""
+    if exit_requested(context):
+        return context
     settings = context.model.settings
-    interval = (
-        settings.lookup_retry_interval if context.model.lookup_failure else settings.lookup_interval
-    )
-    return context if exit_requested(context) else context.ask(proxy.FindCluster(), every=interval)
+    lookup_failed = bool(context.model.lookup_failure)
+    interval = settings.lookup_retry_interval if lookup_failed else settings.lookup_interval
+    return context.ask(proxy.FindCluster(), every=interval)
 
 
 def await_restart_delay(context: Context) -> Context:
@@ -319,7 +339,9 @@ def check_members(context: Context) -> Context:
 def set_routes(context: Context) -> Context:
     """Send the routes to the tcp front if they have changed."""
     model = context.model
-    routes = routing.routes(model.checks, model.advice.not_serving | model.advice.leaving)
+    # The scheduler reports which members do not serve, or are about to leave.
+    avoided = model.advice.not_serving | model.advice.leaving
+    routes = routing.routes(model.checks, avoided)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

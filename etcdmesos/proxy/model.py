@@ -51,11 +51,14 @@ class Front:
 
     def kind_for(self, cluster: Cluster) -> FrontKind:
         """Return the kind of front to run for `cluster`, which may not be the configured one."""
-        if self.kind is FrontKind.V2_PROXY and not cluster.as_listed:
+        uses_advertised_addresses = cluster.as_listed
+        if self.kind is FrontKind.V2_PROXY and not uses_advertised_addresses:
             # The v2 proxy always uses the addresses that the members advertise.  A loopback address
             # would make it connect to this machine, or even to itself.
             return FrontKind.GATEWAY
-        return (self.kind_with_auth or self.kind) if cluster.has_users else self.kind
+        if cluster.has_users and self.kind_with_auth is not None:
+            return self.kind_with_auth
+        return self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
         """Return the arguments that start etcd as a front for `cluster`.
@@ -77,8 +80,10 @@ class Front:
                     f"--max-send-bytes={GRPC_MAX_MESSAGE_BYTES}",
                     *self.options,
                 )
-                follows = self.syncs_members and cluster.as_listed
-                return (*arguments, f"{AUTO_SYNC}=1s") if follows else arguments
+                # Syncing replaces the endpoints with the addresses in etcd's member list, so it is
+                # used only if those are the right ones.
+                may_sync = self.syncs_members and cluster.as_listed
+                return (*arguments, f"{AUTO_SYNC}=1s") if may_sync else arguments
             case FrontKind.GATEWAY:
                 listen = f"--listen-addr={self.listen}"
                 # By default, a member that has recovered gets no connection for a minute.
@@ -121,10 +126,11 @@ def front_is_healthy(kind: FrontKind, status: int, body: bytes, *, has_users: bo
     A front checks etcd without logging in, which etcd denies if authentication is enabled.
     grpc-proxy gives that reason from etcd 3.5 on, and no reason before that.
     """
-    forwarded = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
+    is_members_response = kind is not FrontKind.GRPC_PROXY and b'"health"' in body
     has_reason = b'"reason"' in body
     access_denied = is_access_denied(body.decode(errors="replace"))
-    return status == 200 or forwarded or (has_users and (access_denied or not has_reason))
+    explained_by_auth = has_users and (access_denied or not has_reason)
+    return status == 200 or is_members_response or explained_by_auth
 
 
 def _initial_cluster(cluster: Cluster) -> str:

@@ -101,17 +101,21 @@ def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
 
     An election never makes this true, because all members fail together during it.
     """
-    return not health.passing and any(
-        min(health.last_at, other.last_at) - max(health.first_at, other.first_at) >= seconds
+    if health.passing:
+        return False
+    overlap_seconds = (
+        min(health.last_at, other.last_at) - max(health.first_at, other.first_at)
         for other in checks.values()
         if other.passing
     )
+    return any(overlap >= seconds for overlap in overlap_seconds)
 
 
 def should_disconnect(health: Health, checks: Checks) -> bool:
     """Return whether the member's clients should be disconnected, so that they use another one."""
-    degraded = health.condition is Condition.DEGRADED
-    return failed_alone(health, checks, LONG_TOLERANCE_SECONDS if degraded else TOLERANCE_SECONDS)
+    may_only_be_busy = health.condition is Condition.DEGRADED
+    tolerance = LONG_TOLERANCE_SECONDS if may_only_be_busy else TOLERANCE_SECONDS
+    return failed_alone(health, checks, tolerance)
 
 
 def has_unconfirmed_failure(checks: Checks) -> bool:
