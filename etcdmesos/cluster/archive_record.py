@@ -24,7 +24,8 @@ def plan_record_archiving(context: Context) -> Context:
     if not (model.store.unreadable or (framework_gone and requested)):
         return context
     if framework_gone:
-        # Mark the backups first, or they would block the next cluster of this name.
+        # First mark at the backup target that this cluster has ended.  Otherwise the next cluster
+        # of this name would find its backups, and refuse to start empty.
         context, must_wait = end_own_timeline(context)
         if must_wait:
             return context

@@ -75,8 +75,10 @@ def certificate_request_blocker(event: Event, model: Model) -> Reason | None:
     The result is also None if `event` requests no certificate.
     """
     request = _decode_request(event) if isinstance(event, e.ExecutorSaid) else None
-    if request is None or not model.may_change_record:
+    if request is None:
         return None
+    if not model.may_change_record:
+        return None  # The request is ignored rather than refused, and the executor asks again.
     assert isinstance(event, e.ExecutorSaid)
     member = model.record.member_or_leftover_of_task(request.task_id)
     task = member.tasks[-1] if member is not None else None

@@ -36,9 +36,11 @@ def plan_connections(context: Context) -> Context:
     leadership = context.model.leadership
     if not leadership.held and leadership.epoch:
         return context  # Leadership is suspended: wait until it is confirmed or lost.
-    removal = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
-    if removal or store.unreadable or (store.rebuilding and not reads_copies(context.model.record)):
+    removal_in_progress = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
+    if removal_in_progress or store.unreadable:
         return context
+    if store.rebuilding and not reads_copies(context.model.record):
+        return context  # The rebuild has no record yet, so there is no framework to subscribe as.
     if not context.model.may_change_record:
         if context.now < store.next_load_at:
             return context.wake_by(store.next_load_at)
@@ -90,11 +92,9 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     if context.model.under_way(ReadMasterState) == command:
         return context
     if not urgent and not members_without_config:
-        return (
-            context.update(mesos=evolve(mesos, read_state_wait=0.0))
-            if mesos.read_state_wait
-            else context
-        )
+        if mesos.read_state_wait:
+            context = context.update(mesos=evolve(mesos, read_state_wait=0.0))  # Reset the backoff.
+        return context
     max_wait = settings.reconcile_most if urgent else settings.reconcile_all
     # If the read has become urgent, shorten a wait that is already running.
     due_at = mesos.read_state_at - max(0.0, mesos.read_state_wait - max_wait)

@@ -96,9 +96,10 @@ def can_resume_uninstall(context: Context) -> bool:
     """Return whether an uninstall is requested, and this scheduler knows enough to continue it."""
     if not context.model.record.uninstalling:
         return False
-    return ready_and_reconciled(context) or (
-        context.model.framework_uninstalled and not scheduler_not_ready(context)
-    )
+    if ready_and_reconciled(context):
+        return True
+    # Once the framework is removed, there are no tasks left to reconcile.
+    return context.model.framework_uninstalled and not scheduler_not_ready(context)
 
 
 def uninstall_requested(context: Context) -> bool:
@@ -144,14 +145,21 @@ def all_members_lost(context: Context) -> bool:
     model = context.model
     now = context.now
     # A lost cluster stays lost while a task only looks for a member's missing data.
-    lost_members = model.record.members if model.phase == "lost" else ()
-    looking = [m.name for m in lost_members if is_looking(model, m) and len(m.tasks) == 1]
-    if not (model.record.served and all_ended(model, looking)) or seed_of(model.record) is not None:
+    searching = []
+    if model.phase == "lost":
+        searching = [
+            m.name for m in model.record.members if is_looking(model, m) and len(m.tasks) == 1
+        ]
+    if not model.record.served or not all_ended(model, searching):
         return False
+    if seed_of(model.record) is not None:
+        return False  # A member has been chosen to start a new cluster.
     restart = next_restart(model, now)
     # Absent members were already waited for before a restore was deferred.
-    awaited = model.record.deferred_restore is None and members_awaited(model, now)
-    return not awaited and (restart is None or restart.member.data_gone)
+    if model.record.deferred_restore is None and members_awaited(model, now):
+        return False
+    can_restart_with_data = restart is not None and not restart.member.data_gone
+    return not can_restart_with_data
 
 
 def any_member_survives(context: Context) -> bool:
@@ -278,6 +286,7 @@ class Controller(controller.Controller[Context, Model, Record]):
         if exits:
             # Save and send nothing else: the next scheduler decides again.
             return Step(model=context.model, commands=exits)
+        # Compare with what the store has: the record just loaded, or else the one before this step.
         stored = context.event.record if isinstance(context.event, RecordLoaded) else before.record
 
         record = context.model.record

@@ -72,5 +72,6 @@ def decide(machine: Machine[Context], context: Context, decision: Decision) -> C
         cleared: dict[str, Any] = {machine.name: None}
         return new_context.update_record(**cleared)
     new_state = getattr(new_context.model.record, machine.name)
-    new_state = evolve(new_state, stage=type(new_state.stage)(fired.state))
+    stage_enum = type(new_state.stage)
+    new_state = evolve(new_state, stage=stage_enum(fired.state))
     return new_context.update_record(**{machine.name: new_state})

@@ -129,11 +129,9 @@ class Election:
             repeat_now = yield from self._check_queue(started_at)
         except EtcdMesosError as error:
             reason = str(error)
-            if (
-                isinstance(error, RequestRejected)
-                and self._leading_session is None
-                and reason != self.last_error
-            ):
+            is_standby = self._leading_session is None
+            if isinstance(error, RequestRejected) and is_standby and reason != self.last_error:
+                # Nothing else would show that this standby can never become active.
                 self._post(LeadershipLost(reason=reason))
             self._handle_poll_failure(reason)
             repeat_now = False
@@ -181,7 +179,8 @@ class Election:
         if queue[0] == own_znode:
             self._gain_leadership(session)
             return False
-        return not (yield from self._identify_leader(queue[0]))
+        leader_found = yield from self._identify_leader(queue[0])
+        return not leader_found  # If the leader has just left, this scheduler may be next.
 
     def _find_own_znode(self, candidates: list[str]) -> RequestGenerator[tuple[int, str | None]]:
         """Return the current session, and the first znode in `candidates` that it owns, or None.

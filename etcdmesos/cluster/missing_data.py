@@ -22,9 +22,11 @@ FORMER_MEMBER_MAX_PAUSE_SECONDS = 3600.0
 
 
 def record_data_not_found(context: Context, member: Member) -> Context:
-    """Record that an executor did not find the member's data, and schedule the next look.
+    """Record that an executor did not find the member's data, and schedule the next search.
 
-    The longer the data has been missing, the longer the pause before that look.
+    The data may still appear, because an agent can start before its disk is mounted.  A search (a
+    "look") launches a task on the data.  The longer the data has been missing, the longer the pause
+    before the next one.
     """
     model = context.model
     now = context.now
@@ -34,8 +36,9 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     pause = max(FIRST_PAUSE_SECONDS, min((now - missing_since) / 4, max_pause))
     looks = {other.name: look_of(model, other) for other in _members_with_missing_data(model)}
     if still_member and (restart := model.restarts.get(member.name)) is not None:
-        # Renew the other members' results if they were still valid when this look began.  On slow
-        # agents, the first result would otherwise always expire before the last one arrives.
+        # A "not found" result is valid only for VALID_SECONDS.  Renew the other members' results if
+        # they were still valid when this search began.  Otherwise, on slow agents, the first result
+        # would always expire before the last one arrives, and the data would never count as lost.
         for name, look in looks.items():
             if model.record.member(name) and look.missed_at + VALID_SECONDS > restart.restarted_at:
                 looks[name] = evolve(look, missed_at=now)
@@ -63,25 +66,27 @@ def look_again_after_agent_change(context: Context, affected: Callable[[Member],
 
 
 def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
-    """Look for missing data at once if `blocker` says that the gate waits for such a look."""
+    """Search for members' missing data at once, if `blocker` is the wait for that search."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
     return _look_now(context, blocker.about["members"])
 
 
 def _look_now(context: Context, names: Collection[str]) -> Context:
-    """Discard the last look for the missing data of `names`, and make the next one due."""
+    """Discard the result of the last search for the data of `names`, and search again now."""
     return _reschedule_looks(context, names, context.now)
 
 
 def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
     """Keep looking for the data of members that were declared dead, but do not wait for it."""
-    # A due time of -inf tells the gate not to wait for the look.
-    return _reschedule_looks(context, names, -math.inf).update(member_returned_at=-math.inf)
+    # A due time of -inf tells the safety gate not to wait for the search.
+    context = _reschedule_looks(context, names, due_by=-math.inf)
+    # Also end the wait that starts whenever another member's data turns up.
+    return context.update(member_returned_at=-math.inf)
 
 
 def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -> Context:
-    """Discard the last look's result for the members `names`, and look again by `due_by`."""
+    """Discard the result of the last search for the data of `names`; search again by `due_by`."""
     model = context.model
     looks = dict(model.data_searches)
     for member in _members_with_missing_data(model):

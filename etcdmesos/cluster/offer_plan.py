@@ -86,9 +86,9 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
         return may_need_offers and none_overdue and not model.mesos.suppressed
     if model.record.uninstalling:
         return False
-    return (
-        wants_offers_for_new_cluster(model, now) and not new_cluster_blocker(model)
-    ) or wants_offers_for_new_member(model, now)
+    if wants_offers_for_new_cluster(model, now) and not new_cluster_blocker(model):
+        return True
+    return wants_offers_for_new_member(model, now)
 
 
 def _hold_deadline(model: Model, offer_id: str) -> float:
@@ -96,10 +96,12 @@ def _hold_deadline(model: Model, offer_id: str) -> float:
     settings = model.settings
     received_at = model.offers[offer_id].since
     if offer_id in model.reserved_offers():
-        return received_at + settings.place_limit
-    return received_at + (
-        settings.gang_limit if model.phase == "recovering" else settings.elsewhere
-    )
+        hold_seconds = settings.place_limit  # Its member is being added to etcd's member list.
+    elif model.phase == "recovering":
+        hold_seconds = settings.gang_limit  # as briefly as for a bootstrap that lacks offers
+    else:
+        hold_seconds = settings.elsewhere  # A better agent may make an offer in this time.
+    return received_at + hold_seconds
 
 
 def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
@@ -161,18 +163,22 @@ def _revive_for_restarts(context: Context, restart_hosts: frozenset[str]) -> Con
         return context
     new_hosts = restart_hosts - model.offer_search.awaited_hosts
     context = context.update_offer_search(awaited_hosts=restart_hosts)
-    return context.emit(Revive()) if new_hosts and model.mesos.suppressed is False else context
+    # If offers are suppressed, or that is unknown (None), `_suppress_or_revive` revives them.
+    if new_hosts and model.mesos.suppressed is False:
+        return context.emit(Revive())
+    return context
 
 
 def _suppress_or_revive(context: Context, needs_offers: bool) -> Context:
     """Tell Mesos to start or stop sending offers, unless it already does what is needed."""
     mesos = context.model.mesos
+    should_suppress = not needs_offers
     # `suppressed` is None after a failed call.  That matches neither case, so the call is repeated.
-    if mesos.suppressed is (not needs_offers):
+    if mesos.suppressed is should_suppress:
         return context
     if context.now < mesos.suppress_at:
         return context.wake_by(mesos.suppress_at)
-    return context.update(mesos=evolve(mesos, suppressed=not needs_offers)).emit(
+    return context.update(mesos=evolve(mesos, suppressed=should_suppress)).emit(
         Revive() if needs_offers else Suppress()
     )
 
@@ -198,13 +204,14 @@ def _staying_members(context: Context) -> list[Member]:
 def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
     """Return, by agent ID, the former members whose data made its latest offer too small."""
     offers = [held.offer for held in model.offers.values()]
+    # Keep the earlier results of agents that make no offer now.
     crowded = without(
         model.offer_search.blocked_by_former_members, *(offer.agent_id for offer in offers)
     )
     for agent_id in placement.shortages_by_agent(offers, model.settings):
-        if names := former_members_using_capacity(
-            model, [offer for offer in offers if offer.agent_id == agent_id]
-        ):
+        agent_offers = [offer for offer in offers if offer.agent_id == agent_id]
+        names = former_members_using_capacity(model, agent_offers)
+        if names:
             crowded[agent_id] = names
     return crowded
 
@@ -212,7 +219,11 @@ def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
 def _ruled_out_agents(
     context: Context, staying: Sequence[Member], crowded: Collection[str]
 ) -> Mapping[str, str]:
-    """Return, by agent ID, a phrase that says why its latest offer does not suit a new member."""
+    """Return, by agent ID, a phrase that says why its latest offer does not suit a new member.
+
+    `staying` are the members that count for the placement constraints.  `crowded` are the agents on
+    which the data of former members leaves too little room.
+    """
     model = context.model
     settings = context.model.settings
     offers = [held.offer for held in model.offers.values()]

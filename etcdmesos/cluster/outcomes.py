@@ -104,7 +104,9 @@ def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Con
         progress,
         failing_since=failing_since,
         failure=_error_message(context),
-        next_probe_at=next_probe_at(context.model, "", context.now, failing_since),
+        next_probe_at=next_probe_at(
+            context.model, member="", now=context.now, failing_since=failing_since
+        ),
         tries=progress.tries + 1,
     )
     return context.update(write_probe=failed_view)
@@ -181,6 +183,7 @@ def _handle_destroy_volumes_result(context: Context, command: c.Command) -> Cont
     if isinstance(context.event, e.CommandDone):
         return context
     member_names = {volume_id(volume).partition(".")[0] for volume in command.volumes}
+    # Clear the time of the request, or the volumes would soon count as destroyed.
     volumes = tuple(
         evolve(volume, asked=0.0) if volume.member in member_names else volume
         for volume in context.model.record.volumes_left
@@ -253,9 +256,8 @@ enough.  The error goes away without intervention."""
 
 def _rejected_as_too_early(context: Context) -> bool:
     """Return whether etcd rejected a membership change, with no effect, because it is too early."""
-    return isinstance(context.event, e.CommandFailed) and UNHEALTHY_CLUSTER_ERROR in _error_message(
-        context
-    )
+    rejected = isinstance(context.event, e.CommandFailed)
+    return rejected and UNHEALTHY_CLUSTER_ERROR in _error_message(context)
 
 
 def _handle_membership_change_result(context: Context, _command: c.Command) -> Context:

@@ -889,11 +889,15 @@ def text_with_placeholders(
 
     `mark` turns a detail's name into its placeholder.  Counts use their plural form.
     """
-    text = code.value if optional_parts else re.sub(r"\[[^]]*\]", "", code.value)
+    text = code.value
+    if not optional_parts:
+        text = re.sub(r"\[[^]]*\]", "", text)  # Drop each "[optional part]".
+    # Replace "{count:singular|plural}" with the plural, in which "#" stands for the count.
     text = re.sub(
         r"\{(\w+):[^}|]*\|([^}]*)\}", lambda match: match[2].replace("#", mark(match[1])), text
     )
-    return re.sub(r"\{(\w+)[^}]*\}", lambda match: mark(match[1]), re.sub(r"[][]", "", text))
+    text = re.sub(r"[][]", "", text)  # Drop the brackets of the remaining optional parts.
+    return re.sub(r"\{(\w+)[^}]*\}", lambda match: mark(match[1]), text)
 
 
 _PART = re.compile(r"\[([^]]*)\]|[^[]+")
@@ -915,7 +919,8 @@ def _render_template(text: str, about: Mapping[str, Any]) -> str:
 
     def render_detail(match: re.Match[str]) -> str:
         # Do not raise for a missing detail: during an outage, an incomplete text still helps.
-        return _format_detail(about[match[1]], match[2] or "") if match[1] in about else "unknown"
+        name, form = match.groups(default="")
+        return _format_detail(about[name], form) if name in about else "unknown"
 
     return _PART.sub(render_part, text)
 

@@ -34,14 +34,16 @@ def plan_uninstall(context: Context) -> Context:
     if model.under_way(Teardown):
         return context
     if isinstance(context.event, UninstallAsked):
-        # Kill nothing until the request is saved, because a kill is repeated once it is decided.
+        # Kill nothing until the request is saved.  A pending kill is repeated until its task is
+        # dead, and must not outlive a request whose save has failed.
         return context.wake_by(context.now + NEXT_STEP_DELAY)
-    # Mark the backups as uninstalled, or they would block the next cluster of this name.
+    # Mark at the backup target that this cluster has ended.  Otherwise the next cluster of this
+    # name would find its backups, and refuse to start empty.
     context, marking_backups = end_own_timeline(context)
     if model.framework_uninstalled:
         if marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
             return context
-        return gate.tear_down(context)
+        return gate.tear_down(context)  # Only the record is left to delete.
     remaining_tasks = tasks_to_stop(model)
     task_deadline = model.phase_since + 2 * (model.settings.grace + model.settings.kill_again)
     if remaining_tasks and context.now < task_deadline:
@@ -66,14 +68,17 @@ def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:
 
 
 def _release_member_volumes(context: Context) -> Context:
-    """Schedule all members' volumes for destruction, which is impossible without the framework.
+    """Schedule the volumes of all members for destruction, before the framework is removed.
 
-    This includes the lost members that a restore was going to replace.
+    Mesos keeps volumes when a framework is removed, and the scheduler then gets no more offers with
+    which to destroy them.  This includes the lost members that a restore was going to replace.
     """
     record = context.model.record
-    if not any(member.volume for member in (*record.members, *record.lost_members)):
+    all_members = (*record.members, *record.lost_members)
+    if not any(member.volume for member in all_members):
         return context
-    return retire_volumes(context, (*record.members, *record.lost_members)).update_record(
+    # The volumes move to `record.volumes_left`.  `Member.volume` is a size, and 0 means none.
+    return retire_volumes(context, all_members).update_record(
         members=tuple(evolve(member, volume=0.0) for member in record.members),
         lost_members=tuple(evolve(member, volume=0.0) for member in record.lost_members),
     )

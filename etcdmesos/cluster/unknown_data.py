@@ -22,7 +22,10 @@ SKIPPED_TASKS = 100
 
 
 def member_from_volume(agent: Offer, name: str, size: float) -> Member:
-    """Return a member of which only a volume of `size` MiB on `agent` is known."""
+    """Return a member of which only a volume of `size` MiB on `agent` is known.
+
+    Its generation and its ports are unknown, and so are 0.
+    """
     return Member(
         name=name,
         generation=0,
@@ -41,13 +44,15 @@ def member_from_volume(agent: Offer, name: str, size: float) -> Member:
 
 
 def placeholder_task(member: Member, record: Record) -> RecordedTask:
-    """Return an exited placeholder for the member's last task.
+    """Return an exited task that stands in for the member's last task.
 
-    The member's next task is numbered after the placeholder.
+    The member's next task is numbered after the placeholder.  Numbers are skipped because forgotten
+    tasks may have had them, and no task ID may be launched twice.
     """
-    last_number = (
-        task_number(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
-    )
+    if member.tasks:
+        last_number = task_number(member.tasks[-1].id)
+    else:
+        last_number = record.epoch + record.sequence  # a guess, because no task is known
     task_id = f"{member.name}-{last_number + SKIPPED_TASKS}"
     return RecordedTask(
         id=task_id,
@@ -60,12 +65,12 @@ def placeholder_task(member: Member, record: Record) -> RecordedTask:
 
 
 def unread_leftover(member: Member, record: Record, unix_now: float) -> Leftover:
-    """Return the leftover for the data of `member`, whose cluster is unknown."""
+    """Return the record's entry that keeps the data of `member`, which has not been read yet."""
     return Leftover(
         member=evolve(member, tasks=member.tasks or (placeholder_task(member, record),)),
-        cluster_id="",
-        generation=member.generation or 1,
-        base=0,
+        cluster_id="",  # unknown until the data is read
+        generation=member.generation or 1,  # If it is unknown (0), assume the first one.
+        base=0,  # No revision is known to be shared with the current cluster.
         since=unix_now,
         until=unix_now,
     )

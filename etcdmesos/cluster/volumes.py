@@ -52,6 +52,7 @@ def retire_volumes(
         evolve(
             _volume_of(record, member, unix_now),
             until=unix_now + keep if keep else 0.0,
+            # A member without a sandbox never ran, so its volume has no data.
             disposable=disposable or not member.sandbox,
         )
         for member in members
@@ -92,7 +93,7 @@ def save_unknown_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     """Add the volumes in `offers` that the record does not know to the record.
 
     A volume of a member that the record has not launched yet suggests that the record is outdated.
-    Such members are only marked as unexpected, and the record is left unchanged.
+    Such members are only noted in `newer_than_record`, and the record is left unchanged.
     """
     model = context.model
     unix_now = model.unix_time(context.now)
@@ -114,8 +115,9 @@ def with_unknown_volumes(
     """Return `record` with the volumes and reservations of forgotten members in `offers`.
 
     If an agent loses power while they are being released, it has them again when it returns.  The
-    contents of such a volume are unknown, so it becomes a leftover, which is read first.  If no
-    cluster has served yet, the volume is only kept for `keep` seconds.
+    contents of such a volume are unknown, so it is kept as a former member's data (a leftover) and
+    read before it is destroyed.  If no cluster has served yet, the volume is only kept for `keep`
+    seconds.
     """
     known = _members_with_known_volumes(record)
     may_have_data = (record.served or record.leftovers) and not record.uninstalling
@@ -125,10 +127,11 @@ def with_unknown_volumes(
             claim = claim_of(resource)
             is_volume = bool(volume_id(resource))
             if claim is None or claim.member in known or claim != record.claim_of(claim.member):
-                continue
+                continue  # It is not reserved for a forgotten member of this cluster.
             if is_volume and may_have_data and record.leftover(claim.member) is None:
                 member = member_from_volume(offer, claim.member, resource.amount)
                 record = record.with_leftovers(unread_leftover(member, record, unix_now))
+            # Each member gets one entry, and its volume takes precedence over a mere reservation.
             if is_volume or claim.member not in discovered:
                 discovered[claim.member] = FormerMemberVolume(
                     member=claim.member,
@@ -144,7 +147,7 @@ def with_unknown_volumes(
 
 
 def _with_left_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> Record:
-    """Return `record` with `added` among its left volumes, dropping the oldest beyond the limit."""
+    """Return `record` with more volumes of former members.  The oldest go if there are too many."""
     volumes = (*record.volumes_left, *added)[-MAX_REMEMBERED_VOLUMES:]
     return record if volumes == record.volumes_left else evolve(record, volumes_left=volumes)
 
@@ -152,8 +155,9 @@ def _with_left_volumes(record: Record, added: Iterable[FormerMemberVolume]) -> R
 def _members_with_known_volumes(record: Record) -> set[str]:
     """Return the names of the members whose volumes and reservations the record knows.
 
-    An uninstall moves the members' volumes to `volumes_left`, where one may be forgotten along with
-    a lost agent.  It must be found again if the agent returns, so those members do not count.
+    During an uninstall, the members' volumes move to `volumes_left`, and an entry there may be
+    dropped when its agent is lost.  If that agent returns, the volume must count as unknown, so
+    that it is recorded again and destroyed.  So being a member is not enough during an uninstall.
     """
     current = {member.name for member in record.members if member.volume or not record.uninstalling}
     lost = {member.name for member in record.lost_members if member.volume}
@@ -164,13 +168,17 @@ def volumes_need_offers(model: Model, now: float) -> bool:
     """Return whether offers are needed now to destroy the volumes of former members."""
     unix_now = model.unix_time(now)
     volumes = model.record.volumes_left
-    # Always search during an uninstall, and in the first minute of every hour.
-    if not volumes or model.record.uninstalling or unix_now % 3600 < 60:
-        return bool(volumes)
-    moments = (
-        moment for volume in volumes for moment in (volume.since, volume.until, volume.asked)
+    if not volumes:
+        return False
+    in_first_minute_of_hour = unix_now % 3600 < 60
+    if model.record.uninstalling or in_first_minute_of_hour:
+        return True
+    # Otherwise search for a while after a member has left its volume, after the volume's retention
+    # has ended, and after Mesos was asked to destroy it.
+    search_starts = (
+        start for volume in volumes for start in (volume.since, volume.until, volume.asked)
     )
-    return any(moment <= unix_now < moment + OFFER_SEARCH_SECONDS for moment in moments)
+    return any(start <= unix_now < start + OFFER_SEARCH_SECONDS for start in search_starts)
 
 
 def plan_volumes(context: Context) -> Context:
@@ -198,6 +206,7 @@ def _check_for_gone_agents(context: Context) -> Context:
         return context
     if context.now < model.check_gone_agents_at:
         return context.wake_by(model.check_gone_agents_at)
+    # Use each member's first task.  Skip the volumes that Mesos was already asked to destroy.
     tasks = tuple(
         (f"{volume.member}-1", volume.agent_id)
         for volume in model.record.volumes_left
@@ -242,6 +251,8 @@ def _is_gone(model: Model, volume: FormerMemberVolume, unix_now: float) -> bool:
     gone_at = _presumed_gone_at(model, volume)
     if gone_at is not None:
         return unix_now >= gone_at
+    # During an uninstall, a volume is missing if its agent makes offers without it.  That proves
+    # nothing while a task there is being killed, because the task may still use the volume.
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
     offering_agents -= {kill.agent_id for kill in model.pending_kills.values()}
     missing_at_uninstall = model.record.uninstalling and volume.agent_id in offering_agents
@@ -262,8 +273,8 @@ def _presumed_gone_at(model: Model, volume: FormerMemberVolume) -> float | None:
         return None
     if volume.agent_id in model.gone_agents and not model.record.uninstalling:
         # If the machine returns with the volume under another agent ID, its offers reveal that.
-        return 0.0
-    if volume.asked:
+        return 0.0  # It counts as gone at once.
+    if volume.asked:  # Mesos was asked to destroy it at this time.
         # Count only the time in which an offer could have been seen: nothing was offered before
         # the subscription, and no offer was used in another phase.
         since = max(model.mesos.subscribed_at, model.phase_since)
@@ -273,7 +284,8 @@ def _presumed_gone_at(model: Model, volume: FormerMemberVolume) -> float | None:
 
 def abandoned_volume_warnings(record: Record) -> Iterator[Reason]:
     """Yield a warning about the volumes on absent agents that an uninstall could not destroy."""
-    if volumes := tuple(_describe_volume(record, volume) for volume in record.volumes_left):
+    volumes = tuple(_describe_volume(record, volume) for volume in record.volumes_left)
+    if volumes:
         yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
 
 
@@ -288,14 +300,16 @@ def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:
         return
     kept = _volumes_by_member(after.record)
     for name, volume in _volumes_by_member(before).items():
-        if name not in kept and volume.agent_id in after.gone_agents and not volume.asked:
+        destruction_requested = bool(volume.asked)
+        if name not in kept and volume.agent_id in after.gone_agents and not destruction_requested:
             yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_describe_volume(before, volume))
 
 
 def _volumes_by_member(record: Record) -> dict[str, FormerMemberVolume]:
     """Return every volume in the record, by member name.
 
-    Volumes in use are included, because one step may both leave and forget a member's volume.
+    Volumes in use are included, because a single step may remove a member and forget its volume,
+    which then never appears in `volumes_left`.
     """
     members = (
         *record.members,
@@ -303,7 +317,9 @@ def _volumes_by_member(record: Record) -> dict[str, FormerMemberVolume]:
         *(leftover.member for leftover in record.leftovers),
     )
     in_use = (
-        _volume_of(record, member, 0.0) for member in members if member.volume and member.tasks
+        _volume_of(record, member, since=0.0)
+        for member in members
+        if member.volume and member.tasks
     )
     return {volume.member: volume for volume in (*in_use, *record.volumes_left)}
 

@@ -22,28 +22,32 @@ from etcdmesos.cluster.state.restore import RestorePoint
 
 
 def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
-    """Return the new leftovers for when the seed of `reseed` has become the cluster."""
+    """Return the former members whose data must be kept once `reseed` has succeeded.
+
+    These are the members that may have writes which the seed lacks, and the corrupt ones.
+    """
     assert reseed.chosen is not None
     others = [member for member in model.record.members if member.name != reseed.seed]
-    # A restore over a running cluster keeps an undo backup instead of leftovers.
-    maybe_newer = (
-        []
-        if reseed.cluster_was_serving
-        else [member for member in others if _may_be_newer(model, reseed, member)]
-    )
+    maybe_newer: list[Member]
+    if reseed.cluster_was_serving:
+        maybe_newer = []  # A restore over a running cluster keeps an undo backup instead.
+    else:
+        maybe_newer = [member for member in others if _may_be_newer(model, reseed, member)]
     corrupt = (
         member
         for member in others
         if member.corrupt and member not in maybe_newer and candidate_of(model, member)
     )
-    # Clients may have written to an abandoned seed, whose data has another member ID.
+    # A failed seed ran as a new cluster, to which clients may have written.  Its data has another
+    # member ID by now, so clear the recorded one.
     kept = (
         evolve(member, id="") if member.name in reseed.failed_seeds else member
         for member in maybe_newer
     )
-    leftovers = _new_leftovers(model, kept, reseed.chosen.revision, now)
+    leftovers = _new_leftovers(model, kept, shared_revision=reseed.chosen.revision, now=now)
     return (
         *_corrupt_leftovers(model, corrupt, now),
+        # `tail` is the part of the seed's snapshot that was not known to be committed.
         *(evolve(leftover, tail=reseed.chosen.tail) for leftover in leftovers),
     )
 
@@ -53,60 +57,67 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     candidate = candidate_of(model, member)
     chosen = reseed.chosen
     assert chosen is not None
-    if candidate is None or copies.copy_of_member(model, member).revision > chosen.revision:
+    if candidate is None:
+        return True  # It is not known to be stopped with this cluster's data, so assume the worst.
+    if copies.copy_of_member(model, member).revision > chosen.revision:
         return True
     if reseed.point is not None:
-        return False  # the backup was chosen because it is newer than every stopped member
+        return False  # The seed restores a backup that is newer than every stopped member.
     position = candidate.position
+    # If the term of the seed's last raft entry is unknown (0), compare the logs by their length.
     has_longer_log = not chosen.last_term and position.last_index > chosen.last_index
-    return has_longer_log or not position.commit_index or position.ahead_of(chosen.position)
+    position_unknown = not position.commit_index
+    return has_longer_log or position_unknown or position.ahead_of(chosen.position)
 
 
 def leftovers_after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
-    """Return the new leftovers for when the member that restored `point` is the cluster."""
+    """Return the lost members whose data must be kept once the backup `point` is restored."""
     record = model.record
     backup = parse_backup_name(point.name)
     is_of_this_cluster = (backup.origin, backup.generation) == (
         origin_of(record.framework_id),
         record.generation,
     )
-    return tuple(
-        _new_leftovers(model, record.lost_members, point.revision if is_of_this_cluster else 0, now)
-    )
+    # The revisions of another cluster's backup say nothing about the lost members' writes.
+    shared_revision = point.revision if is_of_this_cluster else 0
+    return tuple(_new_leftovers(model, record.lost_members, shared_revision, now))
 
 
 def leftovers_after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
-    """Return the new leftovers for when the corrupt `member` has been removed."""
+    """Return the entry that keeps the data of the removed, corrupt `member`, if it has data."""
     return tuple(_corrupt_leftovers(model, [member], now))
 
 
 def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:
-    """Return leftovers for corrupt `members`.
+    """Return the record's entries that keep the data of corrupt `members` for a limited time.
 
-    The scheduler does not wait for these members to return, so their retention period starts now.
+    Normally the retention period starts only when a former member's machine returns, because it may
+    have the only copy of a write.  A corrupt member has no writes that the cluster needs, so it is
+    marked as returned at once, and its retention period starts now.
     """
+    # The step REMOVING shows that the data is kept only because it is corrupt.
     removed = (advance_member(member, "removal_begun") for member in members)
-    return (
-        mark_returned(model, leftover, now) for leftover in _new_leftovers(model, removed, 0, now)
-    )
+    # The data is never compared with the cluster's, so it needs no shared revision.
+    leftovers = _new_leftovers(model, removed, shared_revision=0, now=now)
+    return (mark_returned(model, leftover, now) for leftover in leftovers)
 
 
 def _new_leftovers(
-    model: Model, members: Iterable[Member], base: int, now: float
+    model: Model, members: Iterable[Member], shared_revision: int, now: float
 ) -> Iterator[Leftover]:
-    """Return a leftover for each of `members` that may have data in a sandbox or volume.
+    """Return an entry that keeps the data of each former member that has a sandbox or volume.
 
-    `base` is the revision of their cluster from which the new cluster starts, or 0 if it starts
-    from other data.
+    `shared_revision` is the revision of their cluster from which the new cluster starts, or 0 if it
+    starts from other data.
     """
     record = model.record
     unix_now = model.unix_time(now)
     return (
         Leftover(
-            member=evolve(member, tasks=member.tasks[-1:]),
+            member=evolve(member, tasks=(member.tasks[-1],)),
             cluster_id=record.cluster_id,
             generation=record.generation,
-            base=base,
+            base=shared_revision,
             since=unix_now,
             until=unix_now + model.settings.keep_for,
         )

@@ -29,9 +29,10 @@ BASE_TIMEOUT_SECONDS = 60.0
 
 
 def ask_for_export(context: Context, leftover: Leftover) -> Context:
-    """Ask the executor to copy the snapshot into its sandbox, if that is needed and it fits.
+    """Ask a former member's executor to copy the snapshot from its volume into its sandbox.
 
-    The command is repeated until the executor reports the result.
+    Without a backup target, the operator downloads the snapshot through the agent, which serves
+    only files in the sandbox.  The command is repeated until the executor reports the result.
     """
     model = context.model
     view = view_of(context.model, leftover)
@@ -39,10 +40,10 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
     settings = model.settings
     if snapshot is None or not leftover.member.volume or settings.backups is not None:
         return context
-    if (
-        view.export is not Sending.UNDER_WAY
-        or snapshot.size > MAX_SHARE_OF_DISK * settings.disk * 2**20
-    ):
+    if view.export is not Sending.UNDER_WAY:
+        return context  # The executor has reported the result.
+    max_bytes = MAX_SHARE_OF_DISK * settings.disk * 2**20  # `disk` is in MiB
+    if snapshot.size > max_bytes:
         return context
     if context.now < view.upload_at:
         return context.wake_by(view.upload_at)
@@ -61,7 +62,10 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
 
 
 def readable_path(model: Model, leftover: Leftover) -> str:
-    """Return the path of the leftover's snapshot in its sandbox, or "" if none was reported."""
+    """Return the path from which to download a former member's snapshot, or "" if it has none.
+
+    That is the copy in the sandbox once it has been made, and otherwise the original.
+    """
     snapshot = snapshot_of(model, leftover)
     if snapshot is None:
         return ""

@@ -12,7 +12,10 @@ from etcdmesos.cluster.state.record import Leftover
 
 
 def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
-    """Apply `changes` to the leftover's view, and drop the views of tasks that are obsolete."""
+    """Apply `changes` to the in-memory observations of the task that keeps a former member's data.
+
+    The observations of tasks that no longer keep any data are dropped.
+    """
     model = context.model
     current_views = {
         task_id: task_view
@@ -24,7 +27,7 @@ def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
 
 
 def mark_returned(model: Model, leftover: Leftover, now: float) -> Leftover:
-    """Mark the leftover's machine as returned, which starts the retention period of its data.
+    """Mark that a former member's machine has come back, and start its data's retention period.
 
     Nothing changes if it is already marked, or if its data was not found.
     """

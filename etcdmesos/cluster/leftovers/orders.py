@@ -28,7 +28,7 @@ MEASURE_RETRY_SECONDS = 600.0
 
 
 def handle_leftover_report(context: Context) -> Context:
-    """Store a report from a leftover's executor in the leftover's view."""
+    """Store a report from the executor that keeps a former member's data."""
     event = event_of(context, ExecutorSaid)
     record = context.model.record
     leftover = next(
@@ -44,16 +44,21 @@ def handle_leftover_report(context: Context) -> Context:
         return with_view(context, leftover, export=report.sending)
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
-    was_held = hold_report(context.model, leftover) is not None
+    etcd_was_stopped = hold_report(context.model, leftover) is not None
     context = with_view(context, leftover, report=report)
-    if not was_held and hold_report(context.model, leftover) is not None:
+    etcd_is_stopped = hold_report(context.model, leftover) is not None
+    if etcd_is_stopped and not etcd_was_stopped:
         # etcd has just stopped, so the command to measure can be sent at once.
         return with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     return context
 
 
 def hold_and_measure(context: Context, leftover: Leftover) -> Context:
-    """Have the leftover's etcd stopped, then have its data measured, and save the result."""
+    """Have a former member's etcd stopped and a snapshot taken, and save the snapshot's revision.
+
+    The data has writes that the cluster lacks if its revision is above `Leftover.base`, the last
+    revision that both share.
+    """
     model = context.model
     record = context.model.record
     report = hold_report(model, leftover)
@@ -64,12 +69,16 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
         # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
             return context
-        # A quorum has every write that its own cluster ever committed.
+        # If it is the cluster that serves now, its quorum has every write that was ever committed,
+        # so all revisions are shared.  With any other cluster, none is.
         shared_up_to = snapshot.revision if report.cluster_id == record.cluster_id else 0
         leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared_up_to)
     if snapshot is not None:
-        base = shared_revision(leftover.base, leftover.tail, report.last_term or report.term)
-        measured = evolve(leftover, base=base, revision=snapshot.revision, failure="", launches=0)
+        last_term = report.last_term or report.term
+        shared_up_to = shared_revision(leftover.base, leftover.tail, last_term)
+        measured = evolve(
+            leftover, base=shared_up_to, revision=snapshot.revision, failure="", launches=0
+        )
         return with_leftovers(context, measured)
     resend_after = model.settings.order_again
     if failure := command_failure(report, orders.MeasureCopy):
@@ -82,14 +91,14 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
 
 
 def _stop_etcd(context: Context, leftover: Leftover) -> Context:
-    """Ask the leftover's executor to stop etcd, or kill its task if it keeps ignoring that."""
+    """Ask a former member's executor to stop etcd, or kill its task if it keeps ignoring that."""
     model = context.model
     if ignores_hold(model, leftover):
         # Its etcd could serve as a second cluster.  The data stays, and a new task takes it over.
         return gate.stop_task(context, StopTask.of(leftover.task, force=True))
     command = gate.leftover_hold_order(model, HoldLeftover(leftover), context.now)
     if command is None:
-        return context
+        return context  # The safety gate does not allow the command now.
     updated = _send_if_due(context, leftover, command, model.settings.order_again)
     if updated.commands == context.commands:
         return updated  # nothing was sent, so there is no attempt to count

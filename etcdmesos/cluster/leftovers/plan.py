@@ -22,7 +22,7 @@ LeftoverStep = Callable[[Context, Leftover], Context]
 
 
 def hold_leftovers(context: Context) -> Context:
-    """Stop the etcd of each leftover that has returned, and measure its data.
+    """Stop the etcd of each reachable former member whose data is kept, and read its revision.
 
     If that etcd kept running, it could serve as a second cluster.
     """
@@ -30,12 +30,15 @@ def hold_leftovers(context: Context) -> Context:
 
 
 def release_leftovers(context: Context) -> Context:
-    """Release the leftovers that the gate no longer requires to be kept."""
+    """Discard the data of former members that the safety gate no longer requires to be kept."""
     return _for_each_leftover(context, release_if_due)
 
 
 def keep_leftovers(context: Context) -> Context:
-    """Launch a task for each leftover that needs one, and have the snapshots uploaded."""
+    """Preserve former members' data: launch a task on it where needed, and save its snapshot.
+
+    The snapshot is uploaded to the backup target or, without one, copied into the task's sandbox.
+    """
     context = _for_each_leftover(context, launch_task)
     for step in (ask_for_upload, ask_for_export):
         context = _for_each_leftover(context, _if_kept_and_reachable(step))
@@ -50,9 +53,10 @@ def _for_each_leftover(context: Context, step: LeftoverStep) -> Context:
 
 
 def _if_kept_and_reachable(step: LeftoverStep) -> LeftoverStep:
-    """Wrap `step` so that it runs only for a leftover whose executor accepts commands.
+    """Wrap `step` so that it runs only for a former member whose executor accepts commands.
 
-    It also skips leftovers that are released, about to be dropped, or kept only as corrupt.
+    It also skips former members whose data needs no further work: data that was already released,
+    is about to be discarded, or is kept only because it is corrupt.
     """
 
     def guarded(context: Context, leftover: Leftover) -> Context:

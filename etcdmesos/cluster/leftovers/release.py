@@ -10,22 +10,22 @@ from etcdmesos.cluster.volumes import mark_volumes_disposable, retire_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:
-    """Drop `leftover` from the record, or evict it to make room, if the gate allows either.
+    """Discard a former member's data if the safety gate allows that.
 
-    In both cases its task becomes a stray, which is killed, and its volume is destroyed.  An
-    evicted leftover stays in the record, but only its backup is left.
+    Either the data is no longer needed, and `leftover` is dropped from the record.  Or a new member
+    needs the capacity, and `leftover` is evicted: it stays in the record, but only its backup is
+    left.  In both cases its task is killed, and its volume is destroyed.
     """
     model = context.model
     now = context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
-        context = context if leftover.released else retire_volumes(context, [leftover.member])
-        return mark_volumes_disposable(
-            gate.drop_leftover(context, DropLeftover(leftover)), [leftover.name]
-        )
+        if not leftover.released:  # An eviction has already retired the volume.
+            context = retire_volumes(context, [leftover.member])
+        context = gate.drop_leftover(context, DropLeftover(leftover))
+        return mark_volumes_disposable(context, [leftover.name])
     if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
-        context = gate.evict_leftover(
-            retire_volumes(context, [leftover.member]), EvictLeftover(leftover)
-        )
+        context = retire_volumes(context, [leftover.member])
+        context = gate.evict_leftover(context, EvictLeftover(leftover))
         context = mark_volumes_disposable(context, [leftover.name])
     return context if verdict.until is None else context.wake_by(verdict.until)

@@ -15,6 +15,7 @@ from etcdmesos.mesos.resources import Resource, as_unreserved, claim_of, merge_s
 
 def former_members_using_capacity(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
     """Return the former members whose data makes one agent's `offers` too small for a member."""
+    # A claim is the label that reserves resources for one member.
     kept_claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
     offered_claims = {
         claim_of(resource) for offer in offers for resource in offer.resources
@@ -29,10 +30,10 @@ def former_members_using_capacity(model: Model, offers: Sequence[Offer]) -> tupl
     running_here = [
         name for name, agent_id in running_leftovers(model) if agent_id == offers[0].agent_id
     ]
-    if not running_here and shortages_by_agent(
-        [evolve(offers[0], resources=after_release)], model.settings
-    ):
-        return ()  # the agent would be too small even without their data
-    return tuple(
-        sorted({*running_here, *(claim.member for claim in offered_claims if claim is not None)})
-    )
+    # The resources of a running task are in no offer, so this test works only if none runs here.
+    if not running_here:
+        offer_after_release = evolve(offers[0], resources=after_release)
+        if shortages_by_agent([offer_after_release], model.settings):
+            return ()  # The agent would be too small even without their data.
+    reserved_here = [claim.member for claim in offered_claims if claim is not None]
+    return tuple(sorted({*running_here, *reserved_here}))

@@ -56,7 +56,7 @@ stop altogether, because an offer is the only sign from Mesos that the machine h
 
 
 def handle_leftover_status(context: Context) -> Context:
-    """Apply a task update to its leftover: save the sandbox's path, or that the task exited."""
+    """Apply the update of a task that keeps a former member's data: save its sandbox or exit."""
     status = event_of(context, TaskUpdated).status
     model = context.model
     leftover = model.record.leftover_of_task(status.task_id)
@@ -71,11 +71,12 @@ def handle_leftover_status(context: Context) -> Context:
             # The missing data has turned up, so its retention period starts again.
             member = evolve(member, data_gone=False)
             leftover = evolve(leftover, member=member, returned=False)
-        task = evolve(leftover.task, ended="")
+        task = evolve(leftover.task, ended="")  # It is running, so clear any saved exit.
         member = evolve(member, tasks=(task,), sandbox=status_data.get("sandbox", member.sandbox))
         return with_leftovers(
             context, evolve(mark_returned(model, leftover, context.now), member=member)
         )
+    # The task has exited or is unreachable, so forget the commands that it has not confirmed.
     context = with_view(context, leftover, unconfirmed_holds=0, sent_at=None)
     if not status.terminal or leftover.task.ended:
         return context
@@ -88,7 +89,7 @@ def handle_leftover_status(context: Context) -> Context:
     )
     if member.data_gone:
         context = record_data_not_found(context, leftover.member)
-        leftover = evolve(leftover, launches=0)
+        leftover = evolve(leftover, launches=0)  # MAX_LAUNCHES must not end the search for it.
         if not leftover.member.data_gone:
             # The data has just gone missing.  Keep looking for it for one retention period.
             until = model.unix_time(context.now) + model.settings.keep_for
@@ -99,26 +100,30 @@ def handle_leftover_status(context: Context) -> Context:
 
 
 def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
-    """Return whether a task should be launched to keep the leftover's data.
+    """Return whether a task should be launched to keep Mesos from deleting a former member's data.
 
     That is so if no task keeps the data and the backup target does not have it either, unless the
-    leftover is released or too many tasks have failed.
+    data was released or too many tasks have failed.
     """
     if leftover.member.data_gone and now < look_of(model, leftover.member).due_at:
         return False  # it is too early to look for the missing data again
-    finished = backup_of(model, leftover) or leftover.launches >= MAX_LAUNCHES
-    return not (finished or leftover.released or is_running(model, leftover))
+    if backup_of(model, leftover) or leftover.released:
+        return False
+    return leftover.launches < MAX_LAUNCHES and not is_running(model, leftover)
 
 
 def leftovers_need_offers(model: Model, now: float) -> bool:
-    """Return whether offers are needed to find the machine of any leftover."""
+    """Return whether offers are needed to find the machine with any former member's data."""
     return any(_should_search_for(model, leftover, now) for leftover in model.record.leftovers)
 
 
 def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
-    """Return whether the scheduler should now request offers to find the leftover's machine.
+    """Return whether to request offers now, in order to find the machine of a former member.
 
-    It does so during a rebuild of the record, for a while after each change, and then periodically.
+    An offer is the only sign that the machine has returned.  The scheduler searches during a
+    rebuild of the record, and for a while after each change: a new subscription, an exit of the
+    task, a due search for missing data, or the member's departure.  After that it searches
+    periodically.
     """
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
@@ -129,15 +134,12 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     changed_recently = (
         now < changed_at + OFFER_SEARCH_SECONDS or unix_now < leftover.since + OFFER_SEARCH_SECONDS
     )
-    return (
-        changed_recently
-        or reads_copies(model.record)
-        or unix_now % SEARCH_PERIOD_SECONDS < SEARCH_WINDOW_SECONDS
-    )
+    in_periodic_window = unix_now % SEARCH_PERIOD_SECONDS < SEARCH_WINDOW_SECONDS
+    return changed_recently or reads_copies(model.record) or in_periodic_window
 
 
 def launch_task(context: Context, leftover: Leftover) -> Context:
-    """Launch a task on the leftover's data as soon as its machine offers room for one."""
+    """Launch a task that keeps a former member's data, once its machine offers room for one."""
     model = context.model
     if not needs_task(model, leftover, context.now):
         return context
@@ -156,10 +158,12 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     settings = _task_settings(model, leftover)
     placement = _choose_placement(model, leftover, offers, settings)
     if placement is None:
-        return with_leftovers(context, leftover)
+        return with_leftovers(context, leftover)  # Save at least that the machine has returned.
+    # The last task has exited, even if Mesos has not said in which state.
+    exited_task = evolve(leftover.task, ended=leftover.task.ended or TaskState.UNKNOWN.value)
     member = evolve(
         leftover.member,
-        tasks=(evolve(leftover.task, ended=leftover.task.ended or TaskState.UNKNOWN.value),),
+        tasks=(exited_task,),
         agent_id=placement.agent_id,
         peer_port=placement.peer_port,
         client_port=placement.client_port,
@@ -184,7 +188,8 @@ def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer])
     """
     task = leftover.task
     status = model.tasks.get(leftover.task.id)
-    if task.ended or all(offer.agent_id != task.agent_id for offer in offers):
+    machine_has_new_agent_id = all(offer.agent_id != task.agent_id for offer in offers)
+    if task.ended or machine_has_new_agent_id:
         return True
     if status is not None and (status.terminal or status.state is TaskState.UNKNOWN):
         return True
@@ -217,13 +222,13 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
     """
     settings = model.settings
     member = leftover.member
+    is_first_task = leftover.launches == 0
+    memory = min(settings.memory, FIRST_TASK_MAX_MEMORY_MIB) if is_first_task else settings.memory
     return evolve(
         settings,
         cpus=min(settings.cpus, MAX_CPUS),
-        memory=settings.memory
-        if leftover.launches
-        else min(settings.memory, FIRST_TASK_MAX_MEMORY_MIB),
-        volumes=None,
+        memory=memory,
+        volumes=None,  # No new volume is created: the task uses the existing one, if any.
         plain_metrics=False,
         constraints=(),
         artifacts=artifacts_without_quorum(model, member) or settings.artifacts,
@@ -245,15 +250,16 @@ def _choose_placement(
     offers = [
         evolve(offer, resources=with_claim_usable(offer.resources, claim)) for offer in offers
     ]
-    placements = places.choose_placements(
-        [without_members_ports(model, offer) for offer in offers], 1, settings
-    )
-    if not placements or not leftover.member.volume:
-        return next(iter(placements), None)
-    volume = _offered_volume(
-        model, leftover, [offer for offer in offers if offer.id in placements[0].offer_ids]
-    )
-    return None if volume is None else evolve(placements[0], volume=volume)
+    usable_offers = [without_members_ports(model, offer) for offer in offers]
+    placements = places.choose_placements(usable_offers, count=1, settings=settings)
+    if not placements:
+        return None
+    placement = placements[0]
+    if not leftover.member.volume:
+        return placement  # The data is in a sandbox.
+    chosen_offers = [offer for offer in offers if offer.id in placement.offer_ids]
+    volume = _offered_volume(model, leftover, chosen_offers)
+    return None if volume is None else evolve(placement, volume=volume)
 
 
 def _offered_volume(model: Model, leftover: Leftover, offers: Sequence[Offer]) -> Resource | None:

@@ -17,17 +17,21 @@ REUPLOAD_DELAY_SECONDS = 60.0
 
 
 def ask_for_upload(context: Context, leftover: Leftover) -> Context:
-    """Queue the leftover's snapshot for upload, once no other backup is in progress."""
+    """Queue a former member's snapshot for upload, once no other backup is in progress."""
     model = context.model
     backups = context.model.backups
     snapshot = snapshot_of(model, leftover)
     report = hold_report(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
         return context
-    if backup_of(model, leftover) or not leftover.cluster_id:
-        return context
-    if context.now < (upload_at := view_of(model, leftover).upload_at):
+    if backup_of(model, leftover):
+        return context  # The backup target already has the snapshot.
+    if not leftover.cluster_id:
+        return context  # It is not known yet which cluster wrote the data.
+    upload_at = view_of(model, leftover).upload_at
+    if context.now < upload_at:
         return context.wake_by(upload_at)
+    # `backups.survivor` is the queue.  It holds one snapshot that was taken without a quorum.
     if backups.run is not None or backups.survivor is not None:
         return context
     queued = Survivor(
@@ -67,5 +71,7 @@ def retry_leftover_upload_later(context: Context, task_id: str, reason: str) -> 
     retry_at = context.now + exponential_backoff(
         backup_settings.again_first, backup_settings.interval, failures
     )
-    changes = {"failed_uploads": failures, "upload_failure": reason, "upload_at": retry_at}
-    return with_view(context, leftover, **changes).wake_by(retry_at)
+    context = with_view(
+        context, leftover, failed_uploads=failures, upload_failure=reason, upload_at=retry_at
+    )
+    return context.wake_by(retry_at)

@@ -55,7 +55,10 @@ failed attempt."""
 
 
 def empty_record(model: Model, remains: Remains) -> Record:
-    """Return a record without members, whose counters are above all that may have been used."""
+    """Return a record without members, whose counters are above all that may have been used.
+
+    `remains` has the tasks and volumes of the cluster that the Mesos master still lists.
+    """
     settings = model.settings
     labels = [labels for _, labels in remains.tasks]
     seen_generations = [
@@ -63,6 +66,10 @@ def empty_record(model: Model, remains: Remains) -> Record:
         *(number for _, number in generations(model)),
     ]
     generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
+    # The flag comes first, then the setting that the members were launched with.
+    earlier_compaction = (
+        remains.auto_compaction if remains.servers else model.record.auto_compaction
+    )
     record = Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
@@ -74,10 +81,10 @@ def empty_record(model: Model, remains: Remains) -> Record:
         attempted_generation=generation,
         starts_from=Origin.ESTABLISHED,
         next_member=unused_member_number(model, remains),
-        auto_compaction=settings.auto_compaction
-        or (remains.auto_compaction if remains.servers else model.record.auto_compaction),
+        auto_compaction=settings.auto_compaction or earlier_compaction,
     )
     if reads_copies(model.record):
+        # Keep what was saved while the copies were read, such as the backup and reseed settings.
         interim_record = model.record
         record = evolve(
             record, protections=interim_record.protections, extensions=interim_record.extensions
@@ -104,6 +111,12 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
         filter(None, _listed_members(remains, listing, copies, record)),
         key=lambda member: member.number,
     )
+    move = None
+    if any(member.outside is not None for member in members):
+        # External members show that a migration was in progress, but not in which direction.
+        # Assume a move out, in which no member leaves before the operator has started an external
+        # one.
+        move = Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
     record = evolve(
         record,
         cluster_id=listing.cluster_id,
@@ -111,11 +124,7 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
         starts_from=Origin.EMPTY,  # the default, which earlier schedulers can read
         members=tuple(members),
         next_member=unused_member_number(model, remains, members),
-        # The direction of a move is unknown.  In a move out, no member leaves before the operator
-        # has started an external one.
-        move=Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
-        if any(member.outside is not None for member in members)
-        else None,
+        move=move,
     )
     if (blocker := _flags_blocker(record, model.settings)) is not None:
         return Wait(blocker)
@@ -140,18 +149,21 @@ def _listed_members(
             (name_by_peer_url[url] for url in entry.peer_urls if url in name_by_peer_url), ""
         )
         tasks = [(task, labels) for task, labels in remains.servers if labels.member().name == name]
-        has_matching_task = bool(tasks) and tasks[-1][1].peer_url in entry.peer_urls
+        latest_labels = tasks[-1][1] if tasks else None
+        has_matching_task = latest_labels is not None and latest_labels.peer_url in entry.peer_urls
         copy = copies.get(name)
+        # If a later task was launched only to read the data, that task has the data now.
+        has_reader_task = copy is not None and READS_ONLY in copy.member.launch_config
         if not has_matching_task and _is_external(entry):
             yield _external_member_from_entry(unique_name, entry, record.generation)
-        elif has_matching_task and (copy is None or READS_ONLY not in copy.member.launch_config):
+        elif has_matching_task and not has_reader_task:
+            assert latest_labels is not None
             yield _member_from_tasks(
-                entry, [task for task, _ in tasks], tasks[-1][1], record.framework_id
+                entry, [task for task, _ in tasks], latest_labels, record.framework_id
             )
         elif copy is not None:
-            yield _member_from_copy(
-                entry, copy.member, tasks[-1][1].member() if tasks else None, record
-            )
+            launched = None if latest_labels is None else latest_labels.member()
+            yield _member_from_copy(entry, copy.member, launched, record)
         else:
             yield _member_without_task(entry, record, volume_size)
 
@@ -167,7 +179,8 @@ def _leftovers_to_keep(
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
         if READS_ONLY in member.launch_config:
-            # Its task may have the ports or the memory that a member needs, so it becomes a stray.
+            # The task that read the data may hold ports or memory that a member needs.  Replace it
+            # in the record with a placeholder, so that it belongs to no one and is killed.
             member = evolve(member, tasks=(placeholder_task(member, record),))
         yield evolve(copy, member=member, launches=0)
 
@@ -179,9 +192,8 @@ def _flags_blocker(record: Record, settings: Settings) -> Reason | None:
     if size > settings.cluster_size:
         wanted = settings.cluster_size
         return Reason(Code.MORE_MEMBERS_THAN_WANTED, count=size, size=wanted)
-    if settings.single_instance_per_agent and len({member.agent_id for member in on_mesos}) < len(
-        on_mesos
-    ):
+    agent_ids = {member.agent_id for member in on_mesos}
+    if settings.single_instance_per_agent and len(agent_ids) < len(on_mesos):
         return Reason(Code.MEMBERS_SHARE_AGENT)
     return None
 
@@ -196,10 +208,12 @@ def _member_from_tasks(
     recorded = [recorded_task(task) for task in tasks]
     task_with_data = recorded[-1]
     recorded.sort(key=lambda task: task_number(task.id))
+    *earlier_tasks, newest_task = recorded
+    may_still_run = [task for task in earlier_tasks if not task.ended]
     member = evolve(
         labels.member(),
         agent_id=task_with_data.agent_id,
-        tasks=(*(task for task in recorded[:-1] if not task.ended), recorded[-1]),
+        tasks=(*may_still_run, newest_task),
         # Derive the path, because an executor reports its sandbox only when it starts.
         sandbox=task_with_data.sandbox(framework_id),
     )
@@ -210,7 +224,10 @@ def _with_id_and_role(member: Member, entry: ListedMember) -> Member:
     """Return `member`, known only from its launch, with the ID and role from etcd's list."""
     role = Role.LEARNER if entry.learner else Role.VOTER
     member = evolve(advance_member(member, "started"), id=entry.id, role=role)
-    return member if entry.learner or not entry.name else advance_member(member, "seen_voting")
+    never_started = not entry.name  # etcd lists a member's name only once it has started.
+    if entry.learner or never_started:
+        return member
+    return advance_member(member, "seen_voting")
 
 
 def _member_from_copy(
@@ -221,7 +238,13 @@ def _member_from_copy(
     `launched` is the member as its last task's labels describe it, if the master still lists one.
     """
     scheme, host, peer_port = parse_etcd_url(entry.peer_urls[0])
-    client_port = launched.client_port if launched is not None else peer_port + 1
+    if entry.client_urls:
+        _, _, client_port = parse_etcd_url(entry.client_urls[0])
+    elif launched is not None:
+        client_port = launched.client_port
+    else:
+        client_port = peer_port + 1  # a guess, because nothing shows the port
+    # The machine's address may have changed since etcd listed the member.  "" means it has not.
     new_address = "" if copy.address == bracketed(host) else copy.address
     member = evolve(
         copy,
@@ -230,7 +253,7 @@ def _member_from_copy(
         scheme=scheme,
         host=bracketed(host),
         peer_port=peer_port,
-        client_port=parse_etcd_url(entry.client_urls[0])[2] if entry.client_urls else client_port,
+        client_port=client_port,
         data_gone=False,
     )
     return _with_id_and_role(member, entry)
@@ -244,9 +267,10 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
     """
     if not network_urls(entry.peer_urls):
         return None
-    host = bracketed(parse_etcd_url(entry.peer_urls[0])[1])
+    _, peer_host, _ = parse_etcd_url(entry.peer_urls[0])
+    host = bracketed(peer_host)
     placeholder_agent_id = f"{UNKNOWN_AGENT_PREFIX}{entry.name}"
-    agent = Offer(
+    agent = Offer(  # This is no real offer: it only describes the unknown agent.
         id="",
         agent_id=placeholder_agent_id,
         hostname=host,
@@ -259,7 +283,7 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
     task = RecordedTask(
         id=task_id, purpose=Purpose.SERVER, agent_id=placeholder_agent_id, executor_id=task_id
     )
-    return _member_from_copy(entry, evolve(member, tasks=(task,)), None, record)
+    return _member_from_copy(entry, evolve(member, tasks=(task,)), launched=None, record=record)
 
 
 def _is_external(entry: ListedMember) -> bool:
@@ -269,9 +293,10 @@ def _is_external(entry: ListedMember) -> bool:
     2380 for peers and 2379 for clients, whereas our members would use the lower port for peers.
     """
     urls = network_urls((*entry.peer_urls[:1], *entry.client_urls[:1]))
-    return not OWN_MEMBER_NAME.fullmatch(entry.name) or [
-        parse_etcd_url(url)[2] for url in urls
-    ] == [2380, 2379]
+    if not OWN_MEMBER_NAME.fullmatch(entry.name):
+        return True
+    peer_and_client_port = [port for _, _, port in map(parse_etcd_url, urls)]
+    return peer_and_client_port == [2380, 2379]
 
 
 def _external_member_from_entry(name: str, entry: ListedMember, generation: int) -> Member | None:

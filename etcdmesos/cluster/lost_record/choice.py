@@ -30,7 +30,11 @@ def copy_reports(model: Model) -> dict[str, CopyReport]:
 
 
 def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
-    """Return the member list of the newest copy, or why it cannot be used yet."""
+    """Return the member list in the newest copy of the data, or why it cannot be used yet.
+
+    A copy that has not been read may be newer still.  The rebuild waits for such copies until the
+    reseed timeout is over or, if the reseed policy demands proof, until the operator consents.
+    """
     settings = model.settings
     newest = newest_copy(copy_reports(model))
     missing = missing_copies(model)
@@ -38,13 +42,16 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
         copies = model.record.leftovers
         if all(copy.member.data_gone or copy.failure for copy in copies):
             return Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=settings.cluster_name))
+        # Suggest -restore-from=latest only if there is a backup to restore.
         source = LATEST if newest_with_quorum(model) else ""
         return Wait(Reason(Code.READING_COPIES, members=missing, source=source))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
-    if in_force(model).target and model.backups.catalogue is None:
+    protections = in_force(model)
+    if protections.target and model.backups.catalogue is None:
+        # The list of backups has not been read, and may show a later cluster.
         missing += ("the backup target",)
-    if missing and in_force(model).proven_reseed:
+    if missing and protections.proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
     rebuild = model.operator_task
     deadline = max(rebuild.members_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
@@ -56,7 +63,8 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
 def missing_copies(model: Model) -> tuple[str, ...]:
     """Return the members whose data is unread, and may be newer than the newest copy.
 
-    A majority of the listed members is not enough, because any other may have become a seed.
+    Reading a majority of the listed members is not enough: a reseed may have started a later
+    cluster from any one of the others.
     """
     reports = copy_reports(model)
     newest = newest_copy(reports)
@@ -72,7 +80,9 @@ def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
     """Return the newest copy of the latest cluster, or None if no copy has a member list.
 
     Revisions cannot order clusters, because some restore tools do not raise them.  But member
-    numbers only grow, and a seed is later than the cluster that it was a member of.
+    numbers only grow, so the latest cluster has the highest one.  A reseeded cluster starts with
+    one old member, so it also counts the numbers of the clusters that it came from, and wins a tie
+    with them.
     """
 
     def cluster_order(report: CopyReport) -> tuple[int, int]:
@@ -85,6 +95,8 @@ def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
         return max(map(_highest_member_number, lineage)), len(predecessors)
 
     def copy_order(report: CopyReport) -> tuple[int, ...]:
+        # Membership changes do not raise the revision.  At equal revisions, prefer the list after
+        # an addition (a higher number), a removal (fewer members), or a promotion (more voters).
         voters = sum(not entry.learner for entry in report.members)
         return report.revision, _highest_member_number(report), -len(report.members), voters
 
@@ -99,21 +111,27 @@ def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str
 
     Such a cluster's newest copy lists a member that now has the data of `cluster_id`.
     """
-    holders = {name for name, report in reports.items() if report.cluster_id == cluster_id}
+    members_with_its_data = {
+        name for name, report in reports.items() if report.cluster_id == cluster_id
+    }
     oldest_first = sorted(
         reports.values(), key=lambda report: (report.revision, _highest_member_number(report))
     )
+    # Later entries overwrite earlier ones, so each cluster gets the list of its newest copy.
     members_by_cluster = {
         report.cluster_id: _listed_names(report) for report in oldest_first if report.members
     }
-    return {other_id for other_id, listed in members_by_cluster.items() if listed & holders} - {
-        cluster_id
+    return {
+        other_id
+        for other_id, listed in members_by_cluster.items()
+        if other_id != cluster_id and listed & members_with_its_data
     }
 
 
 def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     """Return a backup which proves that another cluster has replaced that of `copy`, or ""."""
     backups = installation(model)
+    # Consider only backups that were taken with a quorum, and not from a lone survivor.
     newest = next((backup for backup in backups.backups if not backup.survivor), None)
     same_or_earlier = {copy.cluster_id, *_predecessors(copy_reports(model), copy.cluster_id)}
     if newest is None or newest.cluster_id in same_or_earlier:
@@ -121,13 +139,17 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     leftover = model.record.leftover_of_task(copy.task_id)
     if leftover is not None and newest.generation <= leftover.generation:
         return ""  # the member was launched after that cluster began
-    is_later = backups.backups_of_cluster(copy.cluster_id) or newest.revision > copy.revision
-    return newest.name if is_later else ""
+    # The newest backup is of another cluster.  That cluster is the later one if the copy's cluster
+    # has backups too, which are then older, or if it has reached a higher revision.
+    has_older_backups = bool(backups.backups_of_cluster(copy.cluster_id))
+    return newest.name if has_older_backups or newest.revision > copy.revision else ""
 
 
 def _listed_names(report: CopyReport) -> set[str]:
     """Return the names of this framework's members in the copy's list."""
-    return {entry.name for entry in report.members if member_name(entry.name) == entry.name} - {""}
+    # A member that never started has no name, and `member_name` recognizes only etcd-<n>.
+    names = (entry.name for entry in report.members if entry.name)
+    return {name for name in names if member_name(name) == name}
 
 
 def _highest_member_number(report: CopyReport) -> int:

@@ -54,9 +54,11 @@ def plan_rebuild(context: Context) -> Context:
     context = poll_master_state(context)
     remains = find_remains(context.model)
     if isinstance(remains, Reason):
-        return context
+        return context  # The master's state does not show yet what to rebuild the record from.
     if reading_copies:
-        context = reset_timeout_on_progress(save_found_copies(save_target_notes(context), remains))
+        context = save_target_notes(context)
+        context = save_found_copies(context, remains)
+        context = reset_timeout_on_progress(context)
     record_or_wait = _new_record(context.model, remains, context.now)
     if isinstance(record_or_wait, Record):
         return _switch_to_record(context, record_or_wait)
@@ -86,7 +88,8 @@ def _set_record_aside(context: Context) -> Context:
     if not allowed or reads_copies(model.record):
         return context
     if model.store.rebuilding:
-        # The step that loaded the new record saves its origin; nothing else is saved in it.
+        # The step that loaded the empty record must still save that a cluster existed before it.
+        # After that, mark the record as not loaded, so that nothing else is saved in it.
         just_loaded = isinstance(context.event, RecordLoaded)
         return context if just_loaded else context.update(store=StoreLink(rebuilding=True))
     if not newer_than_record(model):
@@ -106,15 +109,15 @@ def _ask_for_member_list(context: Context, remains: Remains) -> Context:
     view = context.model.membership
     if not remains.running or model.under_way(ListMembers):
         return context
-    due_at = (
-        view.next_request_at
-        if view.member_list is None
-        else max(view.next_request_at, view.next_list_at)
-    )
+    due_at = view.next_request_at
+    if view.member_list is not None:
+        due_at = max(due_at, view.next_list_at)  # There is a list, so only refresh it periodically.
     if context.now < due_at:
         return context.wake_by(due_at)
     rebuild = model.operator_task
-    member = remains.running[rebuild.tries % len(remains.running)][1].member()
+    _, labels = remains.running[rebuild.tries % len(remains.running)]
+    member = labels.member()
+    # `client_url` may use TLS, which this scheduler can do only if it has a certificate.
     url = member.client_url if model.settings.tls is not None else member.advertised_url
     context = context.update(operator_task=evolve(rebuild, tries=rebuild.tries + 1))
     return context.ask(ListMembers(client_url=url))
@@ -140,12 +143,12 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
         return build_record(model, remains, listing, now)
     else:
         wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest_task_ids))))
-    list_or_wait = member_list_from_copies(model, now) if reads_copies(model.record) else wait
-    return (
-        list_or_wait
-        if isinstance(list_or_wait, Wait)
-        else build_record(model, remains, list_or_wait, now)
-    )
+    if not reads_copies(model.record):
+        return wait
+    list_or_wait = member_list_from_copies(model, now)
+    if isinstance(list_or_wait, Wait):
+        return list_or_wait
+    return build_record(model, remains, list_or_wait, now)
 
 
 def _lists_newest_task(listing: MemberList, remains: Remains) -> bool:
@@ -173,9 +176,9 @@ def _begin_reading_copies(context: Context, remains: Remains) -> Context:
     """Switch to an interim record that lists each possible copy of the data, if there are any."""
     record = empty_record(context.model, remains)
     copies = possible_copies(context.model, remains, record, context.now)
-    return (
-        _switch_to_record(context, record.with_leftovers(*copies.values())) if copies else context
-    )
+    if not copies:
+        return context
+    return _switch_to_record(context, record.with_leftovers(*copies.values()))
 
 
 def _switch_to_record(context: Context, record: Record) -> Context:
@@ -186,9 +189,8 @@ def _switch_to_record(context: Context, record: Record) -> Context:
     model = context.model
     if tls_error := missing_ca_error(record, model.settings):
         return context.emit(Exit(status=2, reason=tls_error))
-    mesos = evolve(
-        model.mesos, unreconciled_tasks=frozenset()
-    )  # these tasks were in the old record
+    # Stop reconciling the tasks of the old record.
+    mesos = evolve(model.mesos, unreconciled_tasks=frozenset())
     running = {task_id: status for task_id, status in model.tasks.items() if status.state in ALIVE}
     if mesos.subscribed:
         mesos = mesos.with_reconcile_due(
@@ -202,7 +204,8 @@ def _switch_to_record(context: Context, record: Record) -> Context:
         mesos=mesos,
         leadership=evolve(model.leadership, epoch=record.epoch),
         store=StoreLink(loaded=True, rebuilding=reads_copies(record)),
-        # The outdated record may have counted on a backup of an earlier cluster.
+        # Make a backup due now: under the outdated record, the schedule may have been based on a
+        # backup of an earlier cluster.
         backups=evolve(model.backups, due_at=context.now),
         start_attempt_since=context.now,
     ).wake_by(context.now + NEXT_STEP_DELAY)

@@ -29,13 +29,20 @@ RETRY_SECONDS = 30.0
 
 
 def save_found_copies(context: Context, remains: Remains) -> Context:
-    """Save the copies that the master shows, and those that have moved to another address."""
+    """Add the copies of the data that the master shows to the record, during its rebuild.
+
+    A copy that is already saved is updated if a task runs on it after all, or if its volume is now
+    at another address.  The next member number is raised above those of all copies.
+    """
     model = context.model
     for name, copy in possible_copies(model, remains, model.record, context.now).items():
         saved = model.record.leftover(name)
         status = model.tasks.get(copy.task.id)
         task_is_alive = status is not None and status.state in ALIVE
-        if saved is None or (task_is_alive and saved.task.ended and not is_running(model, saved)):
+        if saved is None:
+            context = with_leftovers(context, copy)
+        elif task_is_alive and saved.task.ended and not is_running(model, saved):
+            # The saved task has exited, but the master shows a running one.
             context = with_leftovers(context, copy)
         elif any(volume.name == name for volume in remains.volumes):
             member = evolve(saved.member, host=copy.member.host, hostname=copy.member.hostname)
@@ -56,10 +63,11 @@ def read_copies(context: Context) -> Context:
         if accepts_commands(context.model, copy):
             context = _ask_for_description(context, copy)
         elif copy.member.data_gone and copy.name not in missing:
-            continue
+            continue  # Its data was not found, and the rebuild does not wait for it.
         elif copy.launches < MAX_LAUNCHES:
             context = launch_task(context, copy)
         elif copy.name in missing and copy.task.ended:
+            # Its tasks keep failing, but it may be the newest copy, so do not give up.
             context = _allow_more_launches(context, copy)
     return context
 
@@ -95,7 +103,8 @@ def _ask_for_description(context: Context, copy: Leftover) -> Context:
         return context.wake_by(requests.retry_at)
     # An executor of an earlier version ignores a request that asks for the member list.  Ask it
     # without that, so that it at least reports its cluster.
-    with_members = report is not None or requests.count < MAX_DESCRIBE_REQUESTS
+    seems_earlier_version = report is None and requests.count >= MAX_DESCRIBE_REQUESTS
+    with_members = not seems_earlier_version
     command = DescribeCopy(task_id=task_id, epoch=model.record.epoch, with_members=with_members)
     requests = DescribeRequests(
         count=requests.count + 1, retry_at=context.now + model.settings.order_again

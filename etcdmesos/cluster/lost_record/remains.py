@@ -54,11 +54,12 @@ class Remains:
     def auto_compaction(self) -> str:
         """Return the auto-compaction setting of the member that was added last, or ""."""
         settings = ((labels.number, labels.auto_compaction) for _, labels in self.servers)
-        return max(settings, default=(0, ""))[1]
+        _, newest_setting = max(settings, default=(0, ""))
+        return newest_setting
 
 
 def find_remains(model: Model) -> Remains | Reason:
-    """Return the cluster to rebuild the record from, or why there is none yet."""
+    """Return the framework, tasks and volumes to rebuild the record from, or why that must wait."""
     state = model.mesos.master_state
     cluster_name = model.settings.cluster_name
     if model.mesos.framework_removed:
@@ -69,9 +70,11 @@ def find_remains(model: Model) -> Remains | Reason:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
     own_remains = _remains_of(model, model.record.framework_id)
     if reads_copies(model.record):
-        return own_remains
+        return own_remains  # The rebuild has already chosen its framework.
     listed = [_remains_of(model, framework.id) for framework in state.frameworks]
-    # A new master knows a framework without tasks only from the labels of its volumes.
+    # Use the strongest evidence there is: running tasks, then any tasks or volumes.  The last two
+    # cases are for a new master, which knows a framework without tasks only from the labels of its
+    # volumes.
     candidates = (
         [remains for remains in listed if remains.running]
         or [remains for remains in listed if remains.tasks or remains.volumes]
@@ -85,33 +88,32 @@ def find_remains(model: Model) -> Remains | Reason:
     if len(candidates) > 1:
         ids = tuple(sorted(remains.framework.id for remains in candidates))
         return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=cluster_name)
-    return (
-        candidates[0] if candidates else Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
-    )
+    if not candidates:
+        return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=cluster_name)
+    return candidates[0]
 
 
 def _remains_of(model: Model, framework_id: str) -> Remains:
     """Collect the tasks and idle volumes of this cluster that belong to `framework_id`."""
     state = model.mesos.master_state
     assert state is not None
+    # If the master does not list the framework, use an empty one: its volumes may still exist.
     forgotten = ListedFramework(id=framework_id, name="", active=False, connected=False, tasks=())
     framework = next(
         (listed for listed in state.frameworks if listed.id == framework_id), forgotten
     )
-    tasks = [
-        (task, labels)
-        for task in (*framework.completed, *framework.tasks)
-        if (
-            labels := Labels.parse_member_or_leftover(
-                task.labels, model.settings.cluster_name, framework_id
-            )
+    tasks = []
+    for task in (*framework.completed, *framework.tasks):
+        labels = Labels.parse_member_or_leftover(
+            task.labels, model.settings.cluster_name, framework_id
         )
-    ]
+        if labels:
+            tasks.append((task, labels))
     volumes = []
     for agent in state.idle_volumes:
         for volume in agent.resources:
-            name, _, owner = volume_id(volume).partition(".")
-            if owner == framework_id and name and member_name(name) == name:
+            name, _, volume_framework_id = volume_id(volume).partition(".")
+            if volume_framework_id == framework_id and name and member_name(name) == name:
                 volumes.append(member_from_volume(agent, name, volume.amount))
     return Remains(
         framework=framework, tasks=tuple(sorted(tasks, key=_recency_key)), volumes=tuple(volumes)
@@ -129,43 +131,63 @@ def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
 
 def recorded_task(task: ListedTask) -> RecordedTask:
     """Return the record's entry for a task that the master lists."""
+    exit_is_proven = task.state in DEAD and task.state not in PRESUMED_GONE
     return RecordedTask(
         id=task.id,
         purpose=Purpose.SERVER,
         agent_id=task.agent_id,
         executor_id=task.executor_id or task.id,
-        ended=task.state.value if task.state in DEAD and task.state not in PRESUMED_GONE else "",
+        ended=task.state.value if exit_is_proven else "",
     )
 
 
 def possible_copies(
     model: Model, remains: Remains, record: Record, now: float
 ) -> dict[str, Leftover]:
-    """Return a leftover for each sandbox or volume that may have data, by member name."""
+    """Return an entry for each sandbox or volume that may have a member's data, by member name.
+
+    `remains` has the tasks and the unused volumes that the Mesos master lists.  Each entry is a
+    leftover (the kept data of a former member), so that it is read before etcd starts on it.
+    """
     assert model.mesos.master_state is not None
-    members: dict[str, Member] = {}
-    destroyed = set()
-    for task, labels in sorted(remains.tasks, key=lambda labelled: task_number(labelled[0].id)):
-        recorded = recorded_task(task)
-        member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
-        if labels.reads_only:  # its generation is that of the record, and not of the data
-            reader = evolve(recorded, given={READS_ONLY: "true"})
-            member = evolve(member, generation=0, tasks=(reader,))
-        members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
-    for name, member in members.items():
-        connected = member.agent_id in model.mesos.master_state.registered_agents
-        if member.volume and member.tasks[-1].ended and connected:
-            # Presume that the volume was destroyed, unless it is among the idle ones below.
-            destroyed.add(name)
+    registered_agents = model.mesos.master_state.registered_agents
+    members = _members_from_latest_tasks(remains)
+    # The master lists the unused volumes of a registered agent.  So if a task there has exited and
+    # its volume is not listed, that volume was presumably destroyed.
+    unused_volumes = {volume.name for volume in remains.volumes}
+    destroyed = {
+        name
+        for name, member in members.items()
+        if member.volume
+        and member.tasks[-1].ended
+        and member.agent_id in registered_agents
+        and name not in unused_volumes
+    }
     for volume in remains.volumes:
-        destroyed.discard(volume.name)
-        known = members.get(volume.name) or evolve(
-            volume, tasks=(placeholder_task(volume, record),)
-        )
-        members[volume.name] = evolve(known, host=volume.host, hostname=volume.hostname)
+        member = members.get(volume.name)
+        if member is None:  # The master has forgotten its tasks.
+            member = evolve(volume, tasks=(placeholder_task(volume, record),))
+        # The machine's address may have changed since the task was launched.
+        members[volume.name] = evolve(member, host=volume.host, hostname=volume.hostname)
     unix_now = model.unix_time(now)
     return {
         name: unread_leftover(member, record, unix_now)
         for name, member in members.items()
         if name not in destroyed
     }
+
+
+def _members_from_latest_tasks(remains: Remains) -> dict[str, Member]:
+    """Return each member as the labels of its latest task in `remains` describe it, by name."""
+    members: dict[str, Member] = {}
+    oldest_first = sorted(remains.tasks, key=lambda labelled: task_number(labelled[0].id))
+    for task, labels in oldest_first:
+        recorded = recorded_task(task)
+        member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
+        if labels.reads_only:
+            # This task only read existing data.  Its label has the generation of the record that
+            # launched it, so the generation of the data is unknown (0).
+            reader = evolve(recorded, given={READS_ONLY: "true"})
+            member = evolve(member, generation=0, tasks=(reader,))
+        members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
+    return members

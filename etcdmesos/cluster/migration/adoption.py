@@ -67,13 +67,15 @@ def adopt_if_new(context: Context) -> Context:
     view = context.model.adoption
     if not wants_to_adopt(model) or not gate.allows(model, UseOriginFlag(), context.now):
         return context
-    just_inspected = view.found_cluster is not None and view.found_at == context.now
+    cluster = view.found_cluster
+    # Adopt only on the basis of an inspection that has just arrived, so that it is not stale.
+    just_inspected = view.found_at == context.now
     if (
-        view.found_cluster is not None
+        cluster is not None
         and just_inspected
-        and not any(adoption_blockers(model, view.found_cluster, context.now))
+        and not any(adoption_blockers(model, cluster, context.now))
     ):
-        adopted = decide(MOVE, context, Adopted(cluster=view.found_cluster))
+        adopted = decide(MOVE, context, Adopted(cluster=cluster))
         return (
             adopted.update(adoption=AdoptionView())
             .wake_by(context.now + NEXT_STEP_DELAY)
@@ -158,12 +160,18 @@ def _member_blockers(name: str, member: FoundMember, settings: Settings) -> Iter
     elif health.alarms:
         alarms = tuple(dict.fromkeys(alarm.kind for alarm in health.alarms))
         yield Reason(Code.OUTSIDER_ALARMED, member=name, alarms=alarms)
-    elif (
-        parse_version(health.version) or FIRST_VERSION_WITH_LEARNERS
-    ) < FIRST_VERSION_WITH_LEARNERS:
+    elif _lacks_learners(health.version):
         yield Reason(Code.OUTSIDER_TOO_OLD, member=name, runs=health.version)
     elif not _may_be_reachable(network_urls(member.peer_urls), settings):
         yield Reason(Code.OUTSIDER_OUT_OF_REACH, member=name, url=" ".join(member.peer_urls))
+
+
+def _lacks_learners(etcd_version: str) -> bool:
+    """Return whether this version of etcd is known to be too old to support learners."""
+    version = parse_version(etcd_version)
+    if not version:
+        return False
+    return version < FIRST_VERSION_WITH_LEARNERS
 
 
 def _may_be_reachable(peer_urls: tuple[str, ...], settings: Settings) -> bool:
@@ -175,10 +183,10 @@ def _may_be_reachable(peer_urls: tuple[str, ...], settings: Settings) -> bool:
 
 def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
     """Yield a blocker for each etcd option in which new members would differ from `cluster`."""
-    own_options = dict(
-        option.removeprefix("--").partition("=")[::2]
-        for option in etcd_options(model.record, model.settings)
-    )
+    own_options = {}
+    for option in etcd_options(model.record, model.settings):
+        name, _, value = option.removeprefix("--").partition("=")
+        own_options[name] = value
     compacts_by_revision = cluster.option("auto-compaction-mode") == "revision"
     compaction_options = (
         ("auto-compaction-mode", "auto-compaction-retention") if compacts_by_revision else ()

@@ -70,17 +70,19 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
     generation = model.record.next_generation
     members = by_unique_name(cluster.members)
     name_matches = [re.fullmatch(r"etcd-(\d{1,9})", name) for name in members]
+    if model.settings.cluster_size_given:
+        target_size = max(record.target_size, len(members))
+    else:
+        target_size = len(members)  # The default of -cluster-size must not resize the cluster.
     record = evolve(
         record,
         generation=generation,
         attempted_generation=generation,
         cluster_id=cluster.cluster_id,
         served=True,
-        starts_from=Origin.EMPTY,
+        starts_from=Origin.EMPTY,  # the default; it no longer matters once the cluster has served
         members=tuple(_adopted_voter(member, name, generation) for name, member in members.items()),
-        target_size=max(record.target_size, len(members))
-        if model.settings.cluster_size_given
-        else len(members),
+        target_size=target_size,
         # Skip the numbers of external members, so that no new member gets the name of one.
         next_member=max(
             [record.next_member, *(int(match[1]) + 1 for match in name_matches if match)]

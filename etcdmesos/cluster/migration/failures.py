@@ -25,7 +25,8 @@ def _is_replacing_external_member(record: Record) -> bool:
 def count_failed_learner(context: Context) -> Context:
     """Count a learner that has failed to replace an external member.
 
-    Unlike `Model.add_attempts`, this count also adds up failures that take a long time.
+    The adoption stops after MAX_FAILED_LEARNERS failures.  `Model.add_attempts` cannot serve for
+    that, because its count starts over when the failures are far apart.
     """
     if not _is_replacing_external_member(context.model.record):
         return context
@@ -44,10 +45,8 @@ def adoption_retry_blocker(model: Model) -> Reason | None:
     """Return why the adoption adds no more learners, or None if it may add them."""
     failures = model.adoption.failed_learners
     record = model.record
-    if (
-        failures < MAX_FAILED_LEARNERS
-        or not _is_replacing_external_member(record)
-        or len(record.members) < record.target_size
-    ):
+    if failures < MAX_FAILED_LEARNERS or not _is_replacing_external_member(record):
         return None
+    if len(record.members) < record.target_size:
+        return None  # A missing member is still added.
     return Reason(Code.ADOPTION_STOPPED, failures=failures, because=model.add_attempts.last_failure)

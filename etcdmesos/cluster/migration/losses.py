@@ -21,7 +21,11 @@ ADOPT_ACCEPT_VALUES = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
 
 
 def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]:
-    """Yield a blocker for each loss that the operator has not accepted."""
+    """Yield a blocker for each loss by the adoption that -adopt-accept does not accept.
+
+    The cluster may lose part of its quota, or its v2 keys.  If a member's quota and v2 keys could
+    not be read, both losses must be accepted.
+    """
     accepted = set(settings.adopt_accept)
     quota = mebibytes(settings.quota_bytes)
     larger_quota = _larger_quota_text(cluster, settings)
@@ -43,9 +47,8 @@ def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]
 def tolerated_losses(cluster: FoundCluster, settings: Settings) -> Iterator[str]:
     """Yield a note for each loss that does not block the adoption."""
     blocker_codes = {reason.code for reason in loss_blockers(cluster, settings)}
-    if (
-        larger_quota := _larger_quota_text(cluster, settings)
-    ) and Code.OUTSIDERS_QUOTA not in blocker_codes:
+    larger_quota = _larger_quota_text(cluster, settings)
+    if larger_quota and Code.OUTSIDERS_QUOTA not in blocker_codes:
         yield f"the quota shrinks from {larger_quota} to {mebibytes(settings.quota_bytes)}"
     serves_v2 = any(member.v2 is not V2Api.OFF for member in cluster.members)
     if serves_v2 and Code.OUTSIDERS_V2_KEYS not in blocker_codes:

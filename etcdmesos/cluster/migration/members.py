@@ -35,7 +35,8 @@ def uninstall_blocker(record: Record) -> Reason | None:
         member.name for member in external_members(record) if member.client_url and not member.tasks
     ]
     names = ", ".join(running)
-    if not names or len(external_members(record)) == len(record.members):
+    all_external = len(external_members(record)) == len(record.members)
+    if not names or all_external:
         return None
     return refusal(
         f"{names} would be left without a quorum: first finish the migration with etcd-mesos-ctl "
@@ -55,8 +56,8 @@ def new_external_member(name: str, peer_urls: tuple[str, ...], generation: int) 
         scheme=scheme,
         host=host,
         peer_port=peer_port,
-        client_port=0,
-        agent_id="",
+        client_port=0,  # unknown until the member has started
+        agent_id="",  # It runs on no Mesos agent.
         hostname=host,
         outside=ExternalUrls(peer_urls=peer_urls),
     )
@@ -66,7 +67,8 @@ def with_client_url(member: Member, client_url: str) -> Member:
     """Return the external `member` with the client URL at which it is probed from now on."""
     assert member.outside is not None
     outside = evolve(member.outside, client_url=client_url)
-    return evolve(member, client_port=parse_etcd_url(client_url)[2], outside=outside)
+    _, _, client_port = parse_etcd_url(client_url)
+    return evolve(member, client_port=client_port, outside=outside)
 
 
 def updated_from_member_list(member: Member, entry: ListedMember) -> Member:
@@ -82,6 +84,5 @@ def updated_from_member_list(member: Member, entry: ListedMember) -> Member:
     client_urls = network_urls(entry.client_urls)
     if member.client_url or not client_urls:
         return member
-    return with_client_url(
-        member, remote_client_url(min(client_urls, key=is_loopback_url), member.peer_url)
-    )
+    preferred_url = min(client_urls, key=is_loopback_url)  # a loopback URL only as a last resort
+    return with_client_url(member, remote_client_url(preferred_url, member.peer_url))

@@ -36,9 +36,9 @@ def plan_move(context: Context) -> Context:
     external = external_members(record)
     if move is None or record.uninstalling:
         return context
-    on_mesos = len(record.members) - len(external)
+    all_external = len(external) == len(record.members)
     enough_external = len(external) >= record.target_size
-    if move.stage is MoveStage.OUT and enough_external and not on_mesos and record.change is None:
+    if move.stage is MoveStage.OUT and enough_external and all_external and record.change is None:
         return (
             decide(MOVE, context, AllMembersExternal())
             .wake_by(context.now + NEXT_STEP_DELAY)
@@ -51,6 +51,8 @@ def plan_move(context: Context) -> Context:
             context, member, leaves=_must_leave(move.stage, member, len(external))
         )
     if adoption_retry_blocker(context.model) is not None:
+        # Learners keep failing to join.  Inspect the external members again, because the trial TLS
+        # handshake may show why.
         urls = tuple(member.client_url for member in external if member.client_url)
         return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_INTERVAL_SECONDS)
     return context
@@ -94,5 +96,6 @@ def _forget_former_external_members(context: Context) -> Context:
         former for former in record.left_outside if unix_now < former.since + keep_seconds
     )
     if recent == record.left_outside:
-        return context.wake_by(context.now + record.left_outside[0].since + keep_seconds - unix_now)
+        oldest = record.left_outside[0]
+        return context.wake_by(context.now + oldest.since + keep_seconds - unix_now)
     return context.update_record(left_outside=recent)

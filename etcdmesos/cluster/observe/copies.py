@@ -67,23 +67,27 @@ def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
             continue
         member = model.record.member_of_task(task_id)
         if model.record.leftover_of_task(task_id) is not None:
-            continue
+            continue  # This task only keeps the data of a former member.
         if member is None:
             should_ask = outage and model.awaits_copy_report(task_id, now)
         elif model.member_view(member.name).failing_since is not None and outage:
-            should_ask = bool(
-                model.record.quorum_lost_at or model.record.reseed or model.record.restore
-            )
+            record = model.record
+            # Unlike the other cases, keep asking after an answer, until the cluster has recovered.
+            should_ask = bool(record.quorum_lost_at or record.reseed or record.restore)
         else:
             # A status without a UUID or data is the master's: the executor has not reported to us.
-            inherited = not (status.uuid or status.data) or _is_unexpected_seed(model, member)
+            executor_has_reported = bool(status.uuid or status.data)
+            inherited = not executor_has_reported or _is_unexpected_seed(model, member)
             should_ask = inherited and model.awaits_copy_report(task_id, now)
         if should_ask:
             yield status
 
 
 def _is_unexpected_seed(model: Model, member: Member) -> bool:
-    """Return whether `member` reports being a seed, although the reseed has not chosen it."""
+    """Return whether `member` reports being a seed, although the reseed has not chosen it.
+
+    The seed is the member from whose data a reseed starts the new cluster.
+    """
     reports_seed = reports_state(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
     return model.record.reseed is not None and reports_seed and member != seed_of(model.record)
 
@@ -92,15 +96,19 @@ def handle_copy_report(context: Context, report: CopyReport, executor_id: str) -
     """Keep an executor's description of its copy, and save which sandbox has the member's data."""
     model = context.model
     status = context.model.tasks.get(report.task_id)
-    if status is None or status.terminal or (status.executor_id or status.task_id) != executor_id:
+    if status is None or status.terminal:
         return context
+    if (status.executor_id or status.task_id) != executor_id:
+        return context  # An executor may report only on its own task.
     context = context.update(
         copies={**_only_known_tasks(model, model.copies), report.task_id: report}
     )
     context = record_etcd_down_cause(context, report.task_id, report.down)
     member = context.model.record.member_of_task(report.task_id)
-    if member is None or member.tasks[-1].id != report.task_id or not report.cluster_id:
+    if member is None or member.tasks[-1].id != report.task_id:
         return context
+    if not report.cluster_id:
+        return context  # The executor has no readable data.
     if report.revision and status.state in EXECUTOR_RUNNING_STATES:
         # The member's data is reachable again, although its etcd cannot answer without a quorum.
         context = context.update(member_lost_at=without(model.member_lost_at, member.name))
@@ -114,7 +122,8 @@ def record_etcd_down_cause(context: Context, task_id: str, reported_cause: str) 
     """
     model = context.model
     cause = next((known for known in Down if known == reported_cause), None)
-    if model.etcd_down.get(task_id, (None,))[0] is cause:
+    previous_cause, _since = model.etcd_down.get(task_id, (None, None))
+    if previous_cause is cause:
         return context
     other_tasks = without(_only_known_tasks(model, model.etcd_down), task_id)
     if cause is None:
@@ -127,6 +136,8 @@ def record_etcd_down_cause(context: Context, task_id: str, reported_cause: str) 
     member = model.record.member_of_task(task_id)
     if member is None:
         return context
+    # The data of a member that etcd has removed counts as gone too, unless the member was removed
+    # as corrupt: that data is kept for the operator.
     data_gone = cause is Down.DATA_GONE or (cause is Down.REMOVED and not member.corrupt)
     if not data_gone:
         return context

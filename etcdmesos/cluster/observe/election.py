@@ -48,7 +48,8 @@ def handle_leadership_lost(context: Context) -> Context:
     """
     reason = event_of(context, e.LeadershipLost).reason
     leadership = context.model.leadership
-    if leadership.epoch or leadership.held:
+    has_claimed_record = leadership.epoch != 0
+    if has_claimed_record or leadership.held:
         return context.emit(
             c.Exit(status=1, reason=f"this scheduler is no longer active: {reason}")
         )

@@ -40,7 +40,8 @@ def handle_member_probed(context: Context) -> Context:
         disk=view.disk.with_reading(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
     context = context.update(member_views={**context.model.member_views, event.member: new_view})
-    if event.member in context.model.member_lost_at and member in reachable_members(context.model):
+    was_lost = event.member in context.model.member_lost_at
+    if was_lost and member in reachable_members(context.model):
         context = context.update(member_lost_at=without(context.model.member_lost_at, event.member))
     if event.member in context.model.disconnected_since:
         context = _reset_absence_if_rejoined(context, member)
@@ -53,7 +54,9 @@ def handle_member_probed(context: Context) -> Context:
 def _reset_absence_if_rejoined(context: Context, member: Member) -> Context:
     """Reset the absence timer of a member that serves with the quorum again.
 
-    No planner may check the timer in this phase, and a later absence must not continue this one.
+    A member that stays absent for too long is replaced.  In some phases no planner checks or resets
+    the timer, so it is reset here.  Otherwise a later absence would count from the start of this
+    one, and the member would be replaced too early.
     """
     if not serves_others(member, assess(context.model, context.now)):
         return context
@@ -78,9 +81,9 @@ def _updated_growth(view: MemberView, health: MemberHealth, now: float) -> Growt
 
     A member that is still joining is skipped: it copies existing data, which is not growth.
     """
-    return (
-        view.growth.with_sample(health.db_size_in_use, now) if health.serving_voter else view.growth
-    )
+    if not health.serving_voter:
+        return view.growth
+    return view.growth.with_sample(health.db_size_in_use, now)
 
 
 def _leaderless_since(view: MemberView, health: MemberHealth, now: float) -> float | None:
@@ -96,8 +99,8 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
     Once a voter serves, the cluster is marked as `served`, and is never bootstrapped empty again.
     """
     model = context.model
-    if model.record.cluster_id not in ("", health.cluster_id):
-        return context
+    if model.record.cluster_id and model.record.cluster_id != health.cluster_id:
+        return context  # The answer comes from another cluster.
     if model.record.restore is not None:
         return context  # A restored cluster is recorded only after it has been verified.
     if health.serving_voter and member.step is not Step.REMOVING:
@@ -123,9 +126,10 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
 def handle_progress_made(context: Context) -> Context:
     """Record that a quorum has committed the scheduler's test write, and schedule the next one."""
     event = event_of(context, e.ProgressMade)
+    # The test write has no member of its own, so its schedule is that of the member "".
     progress = ProgressView(
         committed_at=context.now,
-        next_probe_at=next_probe_at(context.model, "", context.now),
+        next_probe_at=next_probe_at(context.model, member="", now=context.now),
         committed_via=event.member,
         user_token=event.user_token,
     )
@@ -154,7 +158,8 @@ def _update_external_members(context: Context, listing: MemberList) -> Context:
         if entry is None or listing.cluster_id != context.model.record.cluster_id:
             continue
         updated = updated_from_member_list(member, entry)
-        if updated.step is not member.step:
+        just_started = updated.step is not member.step
+        if just_started:
             context = context.update(joining_since={member.name: context.now})
         context = context.update_member(updated)
     return context
@@ -171,13 +176,16 @@ def handle_members_listed(context: Context) -> Context:
     # Only this list shows when an external learner has started, so read it more often until then.
     awaits_external = joining is not None and joining.outside is not None and not joining.client_url
     interval = settings.probe_interval if awaits_external else settings.membership_interval
-    same_cluster = listing.cluster_id == context.model.record.cluster_id
+    cluster_version = view.cluster_version
+    if listing.cluster_id == context.model.record.cluster_id and listing.cluster_version:
+        cluster_version = listing.cluster_version
+    # Keep the error of a failed membership change, but clear that of a failed read.
+    change_has_failed = view.failures > 0 or view.unsettled_since is not None
     new_view = evolve(
         view,
         member_list=listing,
-        cluster_version=(same_cluster and listing.cluster_version) or view.cluster_version,
+        cluster_version=cluster_version,
         next_list_at=next_multiple_of_interval(context.now, interval),
-        # Keep the error of a failed membership change, but clear that of a failed read.
-        failure=view.failure if view.failures or view.unsettled_since is not None else "",
+        failure=view.failure if change_has_failed else "",
     )
     return context.update(membership=new_view)

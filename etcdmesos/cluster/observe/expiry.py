@@ -27,7 +27,8 @@ def poll_certificate_expiry(context: Context) -> Context:
         view = certificate_view(model, member)
         if view is None or model.is_being_killed(member):
             continue
-        if now < (due_at := view.asked_at + _poll_interval(model, view, now)):
+        due_at = view.asked_at + _poll_interval(model, view, now)
+        if now < due_at:
             context = context.wake_by(due_at)
             continue
         renew = view.report is not None and _renewal_may_help(model, view.report, now)
@@ -45,11 +46,12 @@ def poll_certificate_expiry(context: Context) -> Context:
 def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
     """Return the seconds between two requests for the expiry of a member's certificates."""
     report = view.report
-    shortest = model.settings.order_again
+    min_interval = model.settings.order_again  # the delay before any command is repeated
     if report is None:
-        return exponential_backoff(shortest, MAX_POLL_SECONDS, view.times_asked)
+        # Back off, because an executor of an older version never answers.
+        return exponential_backoff(min_interval, MAX_POLL_SECONDS, view.times_asked)
     expired = report.expiry.usable_until < model.unix_time(now)
-    return shortest if expired or _renewal_may_help(model, report, now) else MAX_POLL_SECONDS
+    return min_interval if expired or _renewal_may_help(model, report, now) else MAX_POLL_SECONDS
 
 
 def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bool:
@@ -57,10 +59,14 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
     tls = model.settings.tls
     expiry = report.expiry
     unix_now = model.unix_time(now)
-    if tls is None or tls.until <= unix_now or report.rejected_epoch == model.record.epoch:
-        return False
+    if tls is None or tls.until <= unix_now:
+        return False  # This scheduler has no CA, or its CA has expired.
+    if report.rejected_epoch == model.record.epoch:
+        return False  # The member has already rejected a certificate from this scheduler.
+    # Less than half the lifetime is left, and the CA lasts long enough to issue a later expiry.
     overdue = expiry.own_until < min(tls.until, unix_now + tls.lifetime / 2)
-    return overdue or expiry.usable_until < report.clock
+    expired_by_agent_clock = expiry.usable_until < report.clock
+    return overdue or expired_by_agent_clock
 
 
 def handle_certificate_report(

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
@@ -19,6 +19,7 @@ from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import save_unknown_volumes
+from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of, port_ranges
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -38,6 +39,7 @@ def handle_subscribed(context: Context) -> Context:
     event = event_of(context, e.Subscribed)
     settings = context.model.settings
     if settings.run_mode is RunMode.FORGET:
+        # -forget-cluster is only for a removed framework, and this one could still subscribe.
         reason = (
             f"Mesos has not removed framework {event.framework_id} of cluster "
             f"{settings.cluster_name}: use -uninstall={settings.cluster_name}"
@@ -101,8 +103,12 @@ def schedule_resubscribe(context: Context, reason: str, *, not_ready: bool = Fal
     """
     mesos = context.model.mesos
     settings = context.model.settings
-    since = mesos.not_ready_since
-    not_ready_since = (context.now if since is None else since) if not_ready else None
+    if not not_ready:
+        not_ready_since = None
+    elif mesos.not_ready_since is None:
+        not_ready_since = context.now
+    else:
+        not_ready_since = mesos.not_ready_since
     if not_ready_since is not None and context.now < not_ready_since + settings.not_ready_limit:
         failures = mesos.failures
         wait = settings.not_ready_again
@@ -134,7 +140,9 @@ def handle_framework_refused(context: Context) -> Context:
     record = context.model.record
     removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
-        if not is_new(record) or reads_copies(record) or record.uninstalling:
+        # A record that is being rebuilt has no members yet, but does list the cluster's data.
+        has_cluster = not is_new(record) or reads_copies(record)
+        if has_cluster or record.uninstalling:
             return mark_framework_removed(context, message)
         return schedule_resubscribe(context.update_record(framework_id=""), message)
     return context.emit(
@@ -162,8 +170,9 @@ def exit_scheduler(context: Context) -> Context:
 def handle_master_state_read(context: Context) -> Context:
     """Keep the master's list of agents and of frameworks with this framework's name.
 
-    Tasks and volumes that the record has not created yet are noted as `unexpected`, because they
-    show that the record is outdated.  A response to an earlier subscription's request is dropped.
+    Tasks and volumes that the record has not created yet are noted in `newer_than_record`, because
+    they show that the record is outdated.  A response to an earlier subscription's request is
+    dropped.
     """
     event = event_of(context, e.MasterStateRead)
     mesos = context.model.mesos
@@ -172,22 +181,26 @@ def handle_master_state_read(context: Context) -> Context:
     if event.subscription != mesos.subscription_number or not state_needed:
         return context
     record = context.model.record
-    own_frameworks = (
-        framework for framework in event.state.frameworks if framework.id == record.framework_id
-    )
-    task_ids = (
-        task.id for framework in own_frameworks for task in (*framework.tasks, *framework.completed)
-    )
-    claims = (claim_of(volume) for agent in event.state.idle_volumes for volume in agent.resources)
-    volume_owners = (
-        claim.member for claim in claims if claim and claim == record.claim_of(claim.member)
-    )
-    unexpected = context.model.newer_than_record.union(
-        name for name in (*task_ids, *volume_owners) if is_newer(record, name)
+    newer_than_record = context.model.newer_than_record.union(
+        name for name in _own_tasks_and_volume_owners(record, event.state) if is_newer(record, name)
     )
     return context.update(
-        mesos=evolve(mesos, master_state=event.state, reason=""), newer_than_record=unexpected
+        mesos=evolve(mesos, master_state=event.state, reason=""),
+        newer_than_record=newer_than_record,
     )
+
+
+def _own_tasks_and_volume_owners(record: Record, state: MasterState) -> Iterator[str]:
+    """Yield the ID of each task of this framework, and the member name of each unused volume."""
+    for framework in state.frameworks:
+        if framework.id == record.framework_id:
+            for task in (*framework.tasks, *framework.completed):
+                yield task.id
+    for agent in state.idle_volumes:
+        for volume in agent.resources:
+            claim = claim_of(volume)
+            if claim and claim == record.claim_of(claim.member):
+                yield claim.member
 
 
 def handle_offers_received(context: Context) -> Context:

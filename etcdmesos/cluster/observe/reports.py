@@ -46,8 +46,8 @@ def handle_executor_report(context: Context) -> Context:
     if isinstance(report, CertificateReport):
         return handle_certificate_report(context, member, report)
     if isinstance(report, LogReport):
-        logs = _only_member_tasks(context, context.model.raft_log_problems)
-        return context.update(raft_log_problems={**logs, report.task_id: report.obstacle})
+        problems = _only_member_tasks(context, context.model.raft_log_problems)
+        return context.update(raft_log_problems={**problems, report.task_id: report.obstacle})
     reports = _only_member_tasks(context, context.model.reports)
     lost_at = without(context.model.member_lost_at, member.name)
     context = context.update(reports={**reports, report.task_id: report}, member_lost_at=lost_at)
@@ -74,16 +74,18 @@ def _learn_cluster_id(context: Context, report: Report) -> Context:
     record = context.model.record
     id_missing = record.served and not record.cluster_id and record.restore is None
     is_seed = report.standing in (ExecutorState.SEEDING, ExecutorState.SEEDED)
-    if not (id_missing and report.cluster_id and context.model.may_change_record) or is_seed:
-        return context
-    return context.update_record(cluster_id=report.cluster_id)
+    if id_missing and report.cluster_id and context.model.may_change_record and not is_seed:
+        return context.update_record(cluster_id=report.cluster_id)
+    return context
 
 
 def _raise_epoch_above(context: Context, epoch: int) -> Context:
-    """Raise this scheduler's epoch if an executor has seen a higher one, and so would ignore it.
+    """Raise this scheduler's epoch above `epoch`, which an executor has seen.
 
-    That is needed after the record was lost and rebuilt.  It is also safe if another scheduler has
-    taken over: that one has written the record, so saving the new epoch fails, and this one exits.
+    An executor ignores commands with a lower epoch than one that it has seen.  This scheduler's
+    epoch can be too low after the record was lost and rebuilt.  Raising it is safe even if another
+    scheduler has taken over: that one has written the record, so saving the new epoch fails, and
+    this one exits.
     """
     model = context.model
     if epoch <= model.record.epoch or not model.may_change_record:

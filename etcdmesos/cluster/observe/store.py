@@ -60,6 +60,7 @@ def handle_record_loaded(context: Context) -> Context:
         standby_link = StoreLink(next_load_at=context.now + settings.standby_look)
         return context.update(record=record, store=standby_link)
     if loaded is None and own_epoch and context.model.record.uninstalling:
+        # Deleting the record is the last step of an uninstall, so the uninstall is complete.
         return context.emit(c.Exit(status=0, reason=uninstalled_message(context.model)))
     if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
         reason = f"there is no record of cluster {settings.cluster_name}"
@@ -81,7 +82,8 @@ def handle_record_loaded(context: Context) -> Context:
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
     elif settings.run_mode is not RunMode.FORGET:
-        record = with_origin(with_cluster_size_flag(record, settings), settings)
+        record = with_cluster_size_flag(record, settings)
+        record = with_origin(record, settings)  # where a new cluster gets its data from
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
     record = with_protections(with_usable_tls(record, settings), context.model)
@@ -90,8 +92,12 @@ def handle_record_loaded(context: Context) -> Context:
     # never sent, and their IDs may now be used for real tasks.
     tasks = without_obsolete_tasks(context.model.tasks, record)
     mesos = context.model.mesos
+    # Acknowledge the status updates that arrived while the record could not be changed.
     context = context.emit(
         *[c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
+    )
+    rebuilding = reads_copies(record) or (
+        settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED)
     )
     context = context.update(
         mesos=evolve(mesos, unacknowledged_updates={}),
@@ -107,8 +113,7 @@ def handle_record_loaded(context: Context) -> Context:
         leadership=evolve(leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
-            rebuilding=reads_copies(record)
-            or (settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED)),
+            rebuilding=rebuilding,
             next_load_at=store.next_load_at,
             saves_failed=store.saves_failed,
         ),
@@ -126,7 +131,7 @@ def _correct_for_clock_skew(pause: Pause, unix_now: float) -> Pause:
     longer because of that.
     """
     skew = max(0.0, pause.since - unix_now)
-    until = pause.until - skew if pause.until else 0.0
+    until = pause.until - skew if pause.until else 0.0  # 0 means no time limit
     return evolve(pause, since=pause.since - skew, until=until)
 
 
@@ -185,6 +190,7 @@ def handle_record_archived(context: Context) -> Context:
         return context.emit(c.Exit(status=0, reason=reason))
     message = f"the unreadable record was archived as {name}"
     view = evolve(context.model.operator_task, failure=message)
+    # A fresh StoreLink has no loaded record, which makes the scheduler load it again.
     return context.update(operator_task=view, store=StoreLink())
 
 
@@ -233,7 +239,8 @@ def _merge_member_facts(stored: Member, in_memory: Member | None) -> Member:
         return stored
     if _OBSERVED_STEPS.index(in_memory.step) < _OBSERVED_STEPS.index(stored.step):
         return stored
-    # These two fields are decisions, so only their stored values count.
+    # Whether to replace the member (`leaving`) or restart it (`renewal`) is a decision, and
+    # decisions that were not saved are dropped.
     return evolve(in_memory, leaving=stored.leaving, renewal=stored.renewal)
 
 
@@ -246,6 +253,7 @@ def handle_record_unavailable(context: Context) -> Context:
     event = event_of(context, e.RecordUnavailable)
     store = context.model.store
     if store.read_is_stale:
+        # The read began before this scheduler became active, so ignore its result.
         return context.update(store=evolve(store, read_is_stale=False))
     reason = event.reason
     if event.forbidden and context.model.leadership.held:
@@ -254,6 +262,7 @@ def handle_record_unavailable(context: Context) -> Context:
         if event.too_new:
             return context.emit(c.Exit(status=1, reason=reason))
         if context.model.settings.run_mode in (RunMode.REBUILD, RunMode.FORGET):
+            # These modes allow the unreadable record to be archived.
             return context.update(store=StoreLink(unreadable=True, reason=reason))
         reason += "; making no changes until you restore the record or use -rebuild-record"
     wait = context.model.settings.read_record_again
@@ -281,6 +290,7 @@ def handle_save_failed(context: Context) -> Context:
         return context.emit(c.Exit(status=1, reason=event.reason))
     store = context.model.store
     settings = context.model.settings
+    # The backoff grows only while saves keep failing soon after each reload.
     soon_after_reload = context.now < store.next_load_at + settings.save_again_most
     failures = store.saves_failed + 1 if soon_after_reload else 1
     wait = exponential_backoff(settings.save_again_first, settings.save_again_most, failures)

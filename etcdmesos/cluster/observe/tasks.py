@@ -61,7 +61,7 @@ def handle_task_updated(context: Context) -> Context:
     known_tasks = context.model.tasks
     previous = known_tasks.get(status.task_id)
     if previous is not None and status.terminal and status.task_id in context.model.etcd_down:
-        # Its etcd was down, so keep the problem that it had to be killed for.
+        # The task's etcd was already down, so report that problem as the cause of the exit.
         status = evolve(status, last_words=previous.health_problem)
     if previous is not None and previous.network:
         status = evolve(status, network=previous.network)  # Only some updates name the network.
@@ -79,36 +79,42 @@ def handle_task_updated(context: Context) -> Context:
     member = context.model.record.member_of_task(status.task_id)
     if member is None:
         return _handle_stray_update(context, status)
-    if (
-        previous is not None
-        and previous.state in EXECUTOR_RUNNING_STATES
-        and status.state not in EXECUTOR_RUNNING_STATES
-    ):
-        lost_at = {member.name: context.now, **context.model.member_lost_at}
-        members_lost_at = {
-            name: at for name, at in lost_at.items() if context.model.record.member(name)
-        }
-        context = _probe_now(context.update(member_lost_at=members_lost_at), member)
-    elif context.model.record.reseed and _agent_is_back(previous, status):
-        context = context.update(
-            member_lost_at={**context.model.member_lost_at, member.name: context.now}
-        )
+    context = _track_member_loss(context, member, previous, status)
     finished_loading = (
         previous is not None and may_load_data(previous) and not may_load_data(latest)
     )
     if finished_loading and not status.unreachable:
         # The time that etcd needed to load its data must not count as absence.
         context = reset_absence_timer(context, member.name)
-    if status.failure_reported_by_agent and (
-        previous is None or previous.state is TaskState.STAGING
-    ):
+    executor_never_reported = previous is None or previous.state is TaskState.STAGING
+    if status.failure_reported_by_agent and executor_never_reported:
         context = _read_executor_stderr(context, member, status)
     return _handle_member_update(context, member, status)
 
 
+def _track_member_loss(
+    context: Context, member: Member, previous: TaskStatus | None, status: TaskStatus
+) -> Context:
+    """Record when the member's executor exited or became unreachable.
+
+    A member that was just lost may have the newest data, so a recovery waits for it for a while.
+    During a reseed, that wait starts again when its agent returns and reports the exit.
+    """
+    model = context.model
+    was_running = previous is not None and previous.state in EXECUTOR_RUNNING_STATES
+    if was_running and status.state not in EXECUTOR_RUNNING_STATES:
+        lost_at = {member.name: context.now, **model.member_lost_at}  # An earlier time is kept.
+        members_lost_at = {name: at for name, at in lost_at.items() if model.record.member(name)}
+        return _probe_now(context.update(member_lost_at=members_lost_at), member)
+    if model.record.reseed and _agent_is_back(previous, status):
+        return context.update(member_lost_at={**model.member_lost_at, member.name: context.now})
+    return context
+
+
 def _agent_is_back(previous: TaskStatus | None, status: TaskStatus) -> bool:
     """Return whether an agent is back to report an exit, and may still have the member's data."""
-    return status.dead and (previous is None or previous.unreachable) and not found_no_data(status)
+    agent_was_silent = previous is None or previous.unreachable
+    return status.dead and agent_was_silent and not found_no_data(status)
 
 
 def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
@@ -147,7 +153,8 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
 def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
     """Record whether the task's etcd is down, and why, according to the status update.
 
-    The master's own updates lack that, so they count only if the task is healthy or has exited.
+    Only the executor's updates, which have a UUID, say that.  The master's updates would look as if
+    etcd were up, so they count only if the task is healthy or has exited.
     """
     if not (status.uuid or status.healthy or status.terminal):
         return context
@@ -200,15 +207,16 @@ def _track_reachability(context: Context, status: TaskStatus) -> Context:
     """
     unreachable = context.model.unreachable_since
     mesos = context.model.mesos
-    abandoned = context.model.tasks_of_unregistered_agents
+    unregistered = context.model.tasks_of_unregistered_agents
     if not status.unreachable:
         unreachable = without(unreachable, status.task_id)
         return context.update(
-            unreachable_since=unreachable, tasks_of_unregistered_agents=abandoned - {status.task_id}
+            unreachable_since=unreachable,
+            tasks_of_unregistered_agents=unregistered - {status.task_id},
         )
     if status.state is TaskState.LOST:
         # Its agent has unregistered.  Mesos reports that only once, and UNKNOWN from then on.
-        context = context.update(tasks_of_unregistered_agents=abandoned | {status.task_id})
+        context = context.update(tasks_of_unregistered_agents=unregistered | {status.task_id})
     if status.task_id in unreachable:
         return context
     wait = context.model.settings.reconcile_first
@@ -223,8 +231,9 @@ def _track_reachability(context: Context, status: TaskStatus) -> Context:
 def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
     """Apply the update of a task that belongs to no member, and forget the task once it has exited.
 
-    `plan_kills` kills it while it runs.  That stops while it is unreachable, which may be forever.
-    If its agent returns, Mesos reports it as running again.
+    `plan_kills` kills such a task while it runs.  If it is unreachable, which may last forever, its
+    pending kill is dropped.  Should its agent return, Mesos reports the task as running, and it is
+    killed again.
     """
     if status.terminal:
         return context.update(
@@ -240,7 +249,8 @@ def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
 def _handle_member_update(context: Context, member: Member, status: TaskStatus) -> Context:
     """Update `member` in the record according to the new status of one of its tasks."""
     if status.uuid:
-        # The task has really changed, which explains recent elections: they are not flapping.
+        # An update with a UUID is a real change of the task, not a reconciliation.  That explains
+        # any recent raft elections, so they must not count as an unstable leader.
         context = context.update(terms=context.model.terms.without_rises())
     if status.dead:
         return record_task_death(_save_data_state_at_exit(context, member, status), status)
@@ -258,9 +268,11 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
     context, member = _forget_earlier_tasks(context, member, status)
     if member.data_gone and status.task_id not in context.model.etcd_down:
         # The data is back, because an executor reports nothing before it has taken over the data.
-        context = record_data_reappeared(context) if status.uuid else context
+        if status.uuid:
+            context = record_data_reappeared(context)
         member = evolve(member, data_gone=False)
     if context.model.record.deferred_restore is not None:
+        # The restore waited for one more search for the members' data, and a member has started.
         context = context.update_record(deferred_restore=None)
     details = parse_update_data(status.data)
     # Our own KILL can look like a drain: Mesos repeats it, without its kill policy, to an agent
@@ -277,9 +289,10 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
 
 
 def _mark_cluster_served(context: Context, member: Member) -> Context:
-    """Save that the cluster has served, because the executor of `member` has seen it serve.
+    """Save that the cluster has served clients, because the executor of `member` has seen that.
 
-    It may have acknowledged writes, even if no probe ever finds it with a leader.
+    The cluster may have acknowledged writes, even if no probe ever finds it with a leader.  The
+    mark keeps it from being abandoned and bootstrapped empty again.
     """
     record = context.model.record
     if record.served or record.restore is not None or member.step is Step.REMOVING:
@@ -356,9 +369,9 @@ def record_task_death(context: Context, status: TaskStatus) -> Context:
     """Save that a member's task is proven dead, because Mesos may never report that again."""
     model = context.model
     # Stop reconciling the task: no more updates will come, and the master may not know it.
-    unaccounted = model.mesos.unreconciled_tasks - {status.task_id}
+    unreconciled = model.mesos.unreconciled_tasks - {status.task_id}
     updated = context.update(
-        mesos=evolve(model.mesos, unreconciled_tasks=unaccounted),
+        mesos=evolve(model.mesos, unreconciled_tasks=unreconciled),
         tasks={**model.tasks, status.task_id: status},
         record=model.record.with_task_exit(status.task_id, status.state.value),
         counters=evolve(model.counters, failed=model.counters.failed + 1),
@@ -366,7 +379,9 @@ def record_task_death(context: Context, status: TaskStatus) -> Context:
         unreachable_since=without(model.unreachable_since, status.task_id),
     )
     new_model = updated.model
-    if not quorum_impossible(configurations(new_model.record), dead_names(new_model), frozenset()):
+    if not quorum_impossible(
+        configurations(new_model.record), dead=dead_names(new_model), held=frozenset()
+    ):
         return updated
     # Too many voters are dead for a quorum.  Test writes that succeeded until now must not count as
     # proof that restarted members can commit writes.

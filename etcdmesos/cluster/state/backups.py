@@ -95,11 +95,13 @@ class BackupRun:
     @property
     def is_of_leftover(self) -> bool:
         """Return whether the backup saves the data of a former member."""
+        # `survivor` is set if the snapshot was taken without a quorum.
         return self.survivor is not None and self.survivor.leftover
 
     @property
     def is_undo(self) -> bool:
         """Return whether the backup saves the data of a member that was stopped for a rollback."""
+        # `survivor` is set if the snapshot was taken without a quorum.
         return self.survivor is not None and self.survivor.undo
 
 

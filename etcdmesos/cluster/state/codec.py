@@ -105,7 +105,8 @@ def decode(data: bytes) -> Record:
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise RecordUnreadable(f"the stored record is damaged: {error!r}") from error
     # Check the type first: a list is not hashable, and True would be taken for schema 1.
-    if schema != SCHEMA and not (type(schema) is int and schema in MIGRATIONS):
+    can_migrate = type(schema) is int and schema in MIGRATIONS
+    if schema != SCHEMA and not can_migrate:
         message = f"the stored record has schema {schema}, this scheduler knows {SCHEMA}"
         if type(schema) is int and schema > SCHEMA:
             raise RecordTooNew(f"{message}: run the version that wrote it, or a newer one")
@@ -172,7 +173,8 @@ def _migrate_from_4(stored: Stored) -> Stored:
         if record.get(name):
             record[name] = [unpack(entry) for entry in record[name]]
     reseed = record.get("reseed")
-    if reseed and reseed.get("before") and reseed["stage"] != "releasing":  # a rollback
+    # A reseed with an undo backup (`before`) is a rollback, unless it was abandoned ("releasing").
+    if reseed and reseed.get("before") and reseed["stage"] != "releasing":
         record["reseed"] = _unpack_why(reseed)
     return record
 
@@ -208,8 +210,9 @@ def _unpack_restored(restore: Stored) -> Stored:
 def _unpack_past(recovery: Stored, **patterns: str) -> Stored:
     """Move the notes that schema 4 kept in the `past` list of a reseed or restore into fields.
 
-    `patterns` maps each field to a regular expression that captures its value.  They are tried in
-    order on the last remaining entry of the list.
+    `past` is meant for the locations of former members' data, but schema 4 added notes at both
+    ends.  `patterns` maps each field to a regular expression that captures its value.  They are
+    tried in order on the last remaining entry of the list.
     """
     unpacked = dict(recovery)
     past = recovery["past"]
@@ -236,7 +239,7 @@ def _unpack_why(restore: Stored) -> Stored:
     text, _, warning = text.partition("; warning: ")
     why = text.removesuffix(" (point in time)")
     if why == restore["why"]:
-        return restore
+        return restore  # Nothing was packed into the text.
     caveat = re.sub("(^|; )leases and their keys were left out$", "", warning)
     entries = (entry.partition(" ") for entry in _BEFORE_SKIPPED_NAME.split(skipped) if entry)
     details = {

@@ -103,7 +103,9 @@ class Constraint:
     def value_of(self, agent: Agent) -> str | None:
         """Return the field's value on `agent`, or None if the agent has no such value."""
         read = _PROPERTIES.get(self.field)
-        return agent.attributes.get(self.field) if read is None else read(agent) or None
+        if read is None:
+            return agent.attributes.get(self.field)
+        return read(agent) or None
 
     @property
     def rejection_is_final(self) -> bool:
@@ -196,6 +198,7 @@ def first_violated(
     """
     for constraint in constraints:
         if more_to_come and not constraint.rejection_is_final:
+            # Later members can even out the spread, so check the agent as if it were the first.
             placed_values: Sequence[str | None] = ()
         else:
             placed_values = [constraint.value_of(member) for member in placed]
@@ -212,10 +215,13 @@ def is_region_aware(constraints: Sequence[Constraint]) -> bool:
 def describe_exclusions(by_agent: Mapping[str, str]) -> str:
     """Describe how many agents each constraint excludes, given the constraint for each agent."""
     counts = sorted(Counter(by_agent.values()).items())
-    parts = [f"{count} by {constraint}" for constraint, count in counts]
-    if parts:
-        noun = "agent" if counts[0][1] == 1 else "agents"
-        parts[0] = parts[0].replace(" by ", f" {noun} excluded by ", 1)
+    parts: list[str] = []
+    for constraint, count in counts:
+        if parts:
+            parts.append(f"{count} by {constraint}")
+        else:
+            noun = "agent" if count == 1 else "agents"
+            parts.append(f"{count} {noun} excluded by {constraint}")
     return ", ".join(parts)
 
 
@@ -241,7 +247,7 @@ def _json_rows(text: str) -> list[list[str]]:
     except (ValueError, RecursionError) as error:
         raise ValueError(f"is not JSON: {error}") from None
     if rows and all(isinstance(part, str) for part in rows):
-        rows = [rows]
+        rows = [rows]  # A single constraint needs no outer brackets.
     for row in rows:
         if not isinstance(row, list) or not all(type(part) in (str, int) for part in row):
             raise ValueError(f"{json.dumps(row)}: must be a list such as {_EXAMPLE}")
@@ -253,7 +259,7 @@ _EXAMPLE = '["@zone", "GROUP_BY", "3"]'
 
 def _short_rows(text: str) -> list[list[str]]:
     """Parse constraints in the short form into rows of field, operator and optional value."""
-    return [_split(row, ":", 2) for row in _split(text, ",")]
+    return [_split(row, ":", max_splits=2) for row in _split(text, ",")]
 
 
 def _split(text: str, separator: str, max_splits: int = -1) -> list[str]:
@@ -263,7 +269,9 @@ def _split(text: str, separator: str, max_splits: int = -1) -> list[str]:
     for match in re.finditer(rf"\\?{separator}", text):
         parts[-1] += text[begin : match.start()]
         begin = match.end()
-        if match[0] == separator and max_splits != len(parts) - 1:
+        escaped = match[0] != separator
+        limit_reached = len(parts) - 1 == max_splits
+        if not escaped and not limit_reached:
             parts.append("")
         else:
             parts[-1] += separator

@@ -28,9 +28,8 @@ class TermHistory:
             return self
         # The first term seen is not counted: it is not known when it began.
         new_terms = min(term - self.highest, MAX_TERM_RISES + 1) if self.highest else 0
-        return evolve(
-            self, highest=term, rises=(*self.rises, *[now] * new_terms)[-MAX_TERM_RISES - 1 :]
-        )
+        rises = self.rises + (now,) * new_terms
+        return evolve(self, highest=term, rises=rises[-(MAX_TERM_RISES + 1) :])
 
     def without_rises(self) -> Self:
         """Return the history without its elections, which a member's start or exit explains."""

@@ -161,7 +161,7 @@ class MesosLink:
 
 @frozen(kw_only=True)
 class HeldOffer:
-    """An offer that we have neither used nor declined.  It arrived at `subscribed_at`."""
+    """An offer that we have neither used nor declined.  It arrived at `since`."""
 
     offer: Offer
     since: float
@@ -312,7 +312,7 @@ class MaintenanceView:
 
 @frozen(kw_only=True)
 class QuorumWatch:
-    """A loss of quorum that this scheduler has observed continuously from `subscribed_at` on."""
+    """A loss of quorum that this scheduler has observed continuously from `since` on."""
 
     since: float
     seen_at: float
@@ -351,7 +351,7 @@ class ReseedView:
     since: float = 0.0
     """Since when this scheduler has continuously observed that stage."""
     seen_at: float = 0.0
-    """When the scheduler last checked the stage.  A long gap restarts `subscribed_at`."""
+    """When the scheduler last checked the stage.  A long gap restarts `since`."""
     sent_commands: Mapping[str, SentCommand] = {}
     """The last command to each executor, by task ID."""
     uploaded_undo: str = ""

@@ -36,7 +36,7 @@ class Protections:
 
     @classmethod
     def of(cls, settings: Settings) -> Protections:
-        """Return the protections that one scheduler is configured with."""
+        """Return the backup and reseed settings with which one scheduler protects the data."""
         backups = settings.backups
         timeout = settings.reseed_timeout
         endpoint = backups.s3_endpoint if backups and backups.target.startswith("s3:") else ""
@@ -52,12 +52,13 @@ class Protections:
         )
 
     def merged(self, other: Protections) -> Protections:
-        """Return the stronger value of each protection.  A target is never replaced."""
+        """Return the safer value of each backup and reseed setting.  A target is never replaced."""
         with_target = self if self.target else other
         retentions = self.retentions
         for new in other.retentions:
             if not any(old.covers(new) for old in retentions):
                 retentions = (*(old for old in retentions if not new.covers(old)), new)
+        # An interval of 0 means no change log, so it must not win as the shortest.
         intervals = filter(None, (self.change_log_interval, other.change_log_interval))
         return Protections(
             target=with_target.target,
@@ -97,8 +98,7 @@ def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
     An empty or damaged value protects nothing.
     """
     try:
-        return manifest_protections(_converter.structure(stored, Protections)), float(
-            stored["acknowledged_at"]
-        )
+        protections = manifest_protections(_converter.structure(stored, Protections))
+        return protections, float(stored["acknowledged_at"])
     except (cattrs.BaseValidationError, KeyError, TypeError, ValueError):
         return UNPROTECTED, 0.0

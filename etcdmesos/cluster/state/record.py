@@ -519,7 +519,7 @@ class Record:
         return None
 
     def leftover(self, name: str) -> Leftover | None:
-        """Return the leftover with this member name, or None."""
+        """Return the former member of this name whose data is kept, or None."""
         return next((leftover for leftover in self.leftovers if leftover.name == name), None)
 
     def with_leftovers(self, *changed: Leftover) -> Record:
@@ -529,9 +529,9 @@ class Record:
         return self if leftovers == self.leftovers else evolve(self, leftovers=leftovers)
 
     def leftover_of_task(self, task_id: str) -> Leftover | None:
-        """Return the leftover whose data this task keeps, or None.
+        """Return the former member whose data this task keeps, or None.
 
-        A task keeps no data once its leftover is released, or during an uninstall.
+        A task keeps no data once that data was released to make room, or during an uninstall.
         """
         for leftover in self.leftovers:
             if leftover.task.id == task_id and not (leftover.released or self.uninstalling):
@@ -545,7 +545,7 @@ class Record:
 
     @property
     def origin(self) -> Origin:
-        """Return where the cluster's data comes from, or ESTABLISHED once it has served."""
+        """Return where the cluster gets its first data from, or ESTABLISHED once it has served."""
         if self.served:
             return Origin.ESTABLISHED
         return self.starts_from if self.restore is None else Origin.BACKUP

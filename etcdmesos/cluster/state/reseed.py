@@ -110,17 +110,20 @@ class Reseed:
     @property
     def cluster_was_serving(self) -> bool:
         """Return whether the cluster was serving when the attempt began."""
+        # `before` names the undo backup, which only a rollback of a running cluster takes.
         return bool(self.before)
 
     @property
     def backup_to_fetch(self) -> RestorePoint | None:
         """Return the backup that candidates must fetch now, or None if they use their own data."""
+        # No member may fetch the backup until the undo backup has the cluster's last writes.
         return None if self.undo_pending else self.point
 
     @property
     def is_rollback(self) -> bool:
         """Return whether the attempt rolls a running cluster back, and was not abandoned."""
-        return self.cluster_was_serving and self.stage is not ReseedStage.RELEASING
+        abandoned = self.stage is ReseedStage.RELEASING
+        return self.cluster_was_serving and not abandoned
 
 
 @frozen(kw_only=True)

@@ -32,11 +32,13 @@ _NAMES = frozenset(fields_dict(TargetNotes))
 
 def notes_of(record: Record) -> TargetNotes:
     """Return the notes about the backup target that are stored in `record.extensions`."""
-    return TargetNotes(**{name: record.extensions[name] for name in _NAMES & {*record.extensions}})
+    stored = {name: value for name, value in record.extensions.items() if name in _NAMES}
+    return TargetNotes(**stored)
 
 
 def with_notes(record: Record, **changes: Any) -> Record:
     """Return `record` with these fields of its notes changed."""
+    # Every default is empty or zero, and notes that have their default are not stored.
     notes = asdict(evolve(notes_of(record), **changes), filter=lambda _, value: bool(value))
     extensions = {**without_notes(record).extensions, **notes}
     return record if extensions == record.extensions else evolve(record, extensions=extensions)
