@@ -70,19 +70,20 @@ def plan_bootstrap(context: Context) -> Context:
         return context.update(start_attempt_since=extended_since).wake_by(
             context.now + settings.watch_gap
         )
-    if (
-        reason
-        and context.model.start_attempt_inherited
-        and context.model.mesos.master_state is None
-    ):
-        # If the record was rolled back, the master lists later tasks of these members.
+    master_state_unread = context.model.mesos.master_state is None
+    if reason and context.model.start_attempt_inherited and master_state_unread:
+        # An earlier scheduler began this attempt, so the record may be an old copy from before the
+        # cluster served.  The master would then list later tasks of these members, so ask it first.
         return poll_master_state(context, needed=True)
     if reason:
         return _abandon_attempt(context, reason)
     all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
     if context.now < deadline and not all_exited_unobserved:
         return context.wake_by(deadline)
-    return context if _has_quorum_left(context.model) else _treat_as_served(context)
+    if _has_quorum_left(context.model):
+        return context
+    # The attempt can no longer form a quorum, but its members may have data that must be kept.
+    return _treat_as_served(context)
 
 
 def finish_bootstrap(context: Context) -> Context:
@@ -101,13 +102,20 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
         return launching and now >= model.restore_view.retry_at
-    if record.unended_backups or (model.backups.failures and wait_for_target(model, now)):
+    # An earlier cluster of this name may have left backups, which forbid an empty cluster.
+    if record.unended_backups:
+        return False
+    retrying_backup_listing = model.backups.failures and wait_for_target(model, now)
+    if retrying_backup_listing:
         return False
     return awaits(record, Origin.EMPTY) and now >= model.bootstrap.retry_at
 
 
 def _collect_offers(context: Context) -> Context:
-    """Hold offers until all members fit, and then launch them.  Back off after `gang_limit`."""
+    """Hold offers until all members of the new cluster fit, and then launch them.
+
+    If only some fit after `gang_limit` seconds, release the offers and try again later.
+    """
     model = context.model
     now = context.now
     if not gate.allows(model, BootstrapEmpty(), now):
@@ -146,9 +154,9 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
     model = context.model
     settings = context.model.settings
     shortfalls = model.bootstrap.shortfalls + 1
-    max_delay = exponential_backoff(
-        settings.gather_again, max(settings.gather_again, settings.refuse), shortfalls
-    )
+    first_backoff = settings.gather_again
+    longest_backoff = max(first_backoff, settings.refuse)
+    max_delay = exponential_backoff(first_backoff, longest_backoff, shortfalls)
     retry_at = context.now + deterministic_jitter(
         max_delay, model.record.framework_id, model.record.epoch, shortfalls
     )
@@ -171,11 +179,11 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
     of several agents.
     """
     offered = resource_totals(r for held in model.offers.values() for r in held.offer.resources)
-    amounts = {"cpus": offered.cpus, "mem": offered.mem, "disk": offered.disk}
+    offered_thousandths = {"cpus": offered.cpus, "mem": offered.mem, "disk": offered.disk}
     remaining_quota = (
         model.mesos.master_state.quota_left if model.mesos.master_state is not None else {}
     )
-    for name, amount in amounts.items():
+    for name, amount in offered_thousandths.items():
         if amount and name in remaining_quota and round(remaining_quota[name] * 1000) == amount:
             role = model.settings.role
             size = model.record.target_size
@@ -188,9 +196,10 @@ def _quota_reasons(model: Model) -> Iterator[Reason]:
 def _launch_new_generation(context: Context, places: tuple[Placement, ...]) -> Context:
     """Save all members of a new generation in the record, and launch them."""
     generation = context.model.record.next_generation
-    return launch_members_together(context, places, generation, generation=generation).wake_by(
-        context.now + context.model.settings.bootstrap_limit
-    )
+    start_deadline = context.now + context.model.settings.bootstrap_limit
+    return launch_members_together(
+        context, places, member_generation=generation, generation=generation
+    ).wake_by(start_deadline)
 
 
 def launch_members_together(
@@ -217,6 +226,7 @@ def launch_members_together(
         next_member=record.next_member + len(members),
         **record_changes,
     )
+    # An offer can be accepted only once, so members that share offers are launched in one call.
     by_offer_ids: dict[tuple[str, ...], list[tuple[Member, Placement]]] = {}
     for member, place in zip(members, places, strict=True):
         by_offer_ids.setdefault(place.offer_ids, []).append((member, place))
@@ -279,23 +289,23 @@ def _has_quorum_left(model: Model) -> bool:
 
 
 def _may_have_served_unobserved(model: Model, member: Member) -> bool:
-    """Return whether `member` may have served without this scheduler seeing it."""
-    states = {status.state for status in statuses(model, member) if not status.uuid}
-    if member.step is not Step.LAUNCHING:
-        return not states.isdisjoint({*MAY_RUN, TaskState.GONE}) or _exited_unobserved(
-            model, member
-        )
+    """Return whether `member` may have served clients without this scheduler seeing it."""
+    # A status without a UUID comes from the master, which does not know what etcd has done.
+    master_states = {status.state for status in statuses(model, member) if not status.uuid}
+    has_started = member.step is not Step.LAUNCHING
+    if has_started:
+        may_have_kept_running = not master_states.isdisjoint({*MAY_RUN, TaskState.GONE})
+        return may_have_kept_running or _exited_unobserved(model, member)
     if member.volume and _exited_unobserved(model, member):
         # A record that was rolled back does not show that the member started.  Only its volume can.
         return True
     # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
     # and does not know the task, the task was never launched.
-    return model.start_attempt_inherited and not states.isdisjoint(MAY_RUN)
+    return model.start_attempt_inherited and not master_states.isdisjoint(MAY_RUN)
 
 
 def _exited_unobserved(model: Model, member: Member) -> bool:
-    """Return whether a task that an earlier scheduler launched is gone without an executor's
-    report.
+    """Return whether an earlier scheduler's task for `member` died without an executor's report.
 
     That happens in a power cut.  The member may have data even so, because etcd accepts writes a
     moment before its executor reports that it serves.
@@ -343,7 +353,8 @@ def _abandon_attempt(context: Context, reason: Reason) -> Context:
         for task in member.tasks
         if (status := model.tasks.get(task.id)) is not None and status.dead
     ]
-    context = context.update_bootstrap(last_failure=(reason, *exit_reasons[:1]))
+    first_exit_if_any = exit_reasons[:1]
+    context = context.update_bootstrap(last_failure=(reason, *first_exit_if_any))
     agent_failures = back_off_from_failed_agents(model, context.now)
     members = tuple(advance_member(m, "removal_begun") for m in model.record.members)
     context = context.update(agent_failures=agent_failures).update_record(members=members)

@@ -76,10 +76,10 @@ def _continue_addition(
     member = model.record.member(change.member)
     assert member is not None
     entry = listing.by_peer_url(member.peer_url)
-    if entry is not None and not entry.learner:
-        return remove_from_record(
-            context.update(placements={}), member
-        )  # another member has this address
+    peer_url_belongs_to_voter = entry is not None and not entry.learner
+    if peer_url_belongs_to_voter:
+        # That entry is another member's, so the new one cannot be added at this address.
+        return remove_from_record(context.update(placements={}), member)
     if member.outside is not None:
         return _continue_external_addition(context, member, entry, state)
     place = model.placements.get(member.name)
@@ -167,7 +167,10 @@ def _continue_promotion(
 def _continue_removal(
     context: Context, change: MembershipChange, listing: MemberList, state: Assessment
 ) -> Context:
-    """Complete a removal once etcd no longer lists the member.  Until then retry, while safe."""
+    """Complete a removal once etcd no longer lists the member.
+
+    Until then, repeat the request, or cancel the removal if it is no longer safe or needed.
+    """
     model = context.model
     entry = listing.by_id(change.id)
     member = model.record.member(change.member)
@@ -181,8 +184,10 @@ def _continue_removal(
     if member is not None and member.step is not Step.REMOVING:
         return _cancel_removal(context, member)  # it was restarted on its data
     serves = entry.id in serving_ids(model, context.now)
-    if member is not None and serves and not (change.planned and may_leave(model.record, member)):
-        return _cancel_removal(context, member)  # it serves again
+    if member is not None and serves:
+        meant_to_leave_healthy = change.planned and may_leave(model.record, member)
+        if not meant_to_leave_healthy:
+            return _cancel_removal(context, member)
     return gate.remove_member(context, entry, change.member, _member_to_contact(model, state))
 
 

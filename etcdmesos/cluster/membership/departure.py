@@ -46,8 +46,9 @@ def member_in_planned_removal(record: Record) -> str:
     Its etcd may exit before the answer to the removal arrives, which is not a failure.
     """
     change = record.change
-    planned = change is not None and change.planned and change.kind is ChangeKind.REMOVE
-    return change.member if change is not None and planned else ""
+    if change is not None and change.planned and change.kind is ChangeKind.REMOVE:
+        return change.member
+    return ""
 
 
 def max_members(record: Record) -> int:
@@ -57,7 +58,8 @@ def max_members(record: Record) -> int:
     """
     replacing = any(m.leaves_individually or m.outside is not None for m in leaving_voters(record))
     external_joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
-    return record.target_size + (replacing or external_joining)
+    extra_members = 1 if replacing or external_joining else 0
+    return record.target_size + extra_members
 
 
 def next_to_leave(model: Model, state: Assessment) -> Member | None:
@@ -77,7 +79,8 @@ def may_leave(record: Record, member: Member) -> bool:
     operator releases it, and the last voter on Mesos stays, too.
     """
     voters_on_mesos = sum(other.outside is None for other in voters(record))
-    return bool(member.leaving) or (member.outside is None and voters_on_mesos > 1)
+    runs_on_mesos = member.outside is None
+    return bool(member.leaving) or (runs_on_mesos and voters_on_mesos > 1)
 
 
 def departure_reason(model: Model, member: Member) -> Reason:

@@ -18,16 +18,17 @@ from etcdmesos.etcd.errors import is_certificate_error
 
 
 def restart_expired_members(context: Context) -> Context:
-    """Save the restart of the next expired voter, and kill its task.  `relaunch.py` restarts it."""
+    """Mark the next voter with expired certificates for a restart, and kill its task.
+
+    The mark is `Member.renewal`.  `relaunch.py` then launches the new task.
+    """
     model = context.model
     now = context.now
     for member in model.record.members:
-        if (
-            member.renewal == BY_EXPIRY
-            and answers(model, member)
-            and not model.is_being_killed(member)
-        ):
-            # An earlier scheduler saved the restart, and this one could renew the certificate.
+        marked_as_expired = member.renewal == BY_EXPIRY
+        if marked_as_expired and answers(model, member) and not model.is_being_killed(member):
+            # An earlier scheduler saved the restart, but this one could renew the certificate while
+            # etcd ran.  The member answers again, so cancel the restart.
             context = context.update_member(evolve(member, renewal=""))
     for member in expired_voters(model, now):
         if not model.is_being_killed(member) and gate.allows(
@@ -39,7 +40,11 @@ def restart_expired_members(context: Context) -> Context:
 
 
 def allow_interruption(context: Context, member: Member) -> Context:
-    """Save the operator's request to restart an expired member, if the gate waits only for that."""
+    """Save the operator's consent to restart a member whose certificates have expired.
+
+    The gate needs that consent if the cluster still serves clients without TLS, and would lose its
+    quorum during the restart.  If the gate is not waiting for consent, nothing changes.
+    """
     blocker = gate.blocker(context.model, StopTask.of(member.tasks[-1]), context.now)
     if blocker is None or blocker.code is not Code.RESTART_INTERRUPTS_CLIENTS:
         return context
@@ -49,10 +54,10 @@ def allow_interruption(context: Context, member: Member) -> Context:
 def certificate_blocker(model: Model, now: float) -> Reason | None:
     """Return the certificate problem for which a restart or rollout would wait forever, or None."""
     for member in voters(model.record):
-        refusal = model.member_view(member.name).refusal
+        probe_error = model.member_view(member.name).refusal
         if expired_at(model, member, now) is not None:
             if (reason := recovery_blocker(model, member, now)) is not None:
                 return reason
-        elif refuses_status(model, member) and is_certificate_error(refusal):
-            return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=refusal)
+        elif refuses_status(model, member) and is_certificate_error(probe_error):
+            return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=probe_error)
     return None

@@ -98,6 +98,7 @@ def transfer_leadership_before_stop(
     """
     model = context.model
     view = context.model.leader_transfer
+    # After a transfer, `state.leader` may be outdated until all members have been probed again.
     leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
     if model.under_way(MoveLeader) or not leader_is_known:
         return context

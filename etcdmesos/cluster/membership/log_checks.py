@@ -23,17 +23,17 @@ _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNK
 
 
 def plan_log_checks(context: Context) -> Context:
-    """Ask again, at intervals, each executor that has not confirmed that its log is readable.
+    """Ask the executors, before an upgrade, whether the new etcd can read their members' data.
 
-    The check for 3.7 waits until no etcd older than 3.6 runs, because that etcd could write old
-    entries after the check.
+    Each is asked at intervals until it confirms.  The check for 3.7 waits until no etcd older than
+    3.6 runs, because that etcd could write old raft log entries after the check.
     """
     model = context.model
-    configured = (
-        model
-        if model.flag_settings is None
-        else with_fields(model, {"settings": model.flag_settings})
-    )
+    configured = model
+    if model.flag_settings is not None:
+        # A rollout is being undone, so `settings` are the earlier ones.  The check is about the
+        # etcd that the command line names.
+        configured = with_fields(model, {"settings": model.flag_settings})
     blocker = version_blocker(configured)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
         return context
@@ -43,10 +43,11 @@ def plan_log_checks(context: Context) -> Context:
         if raft_log_blocker(configured, member, versions.get(member.name)) is None:
             continue
         task_id = member.tasks[-1].id
-        check_at[task_id] = model.check_raft_log_at.get(task_id, 0.0)
+        check_at[task_id] = model.check_raft_log_at.get(task_id, 0.0)  # a new task is due at once
         if context.now >= check_at[task_id]:
             check_at[task_id] = context.now + model.settings.check_log_again
-            command_class = CheckV2Store if versions[member.name][:2] < NO_V2_STORE else CheckLog
+            may_have_v2_store = versions[member.name][:2] < NO_V2_STORE
+            command_class = CheckV2Store if may_have_v2_store else CheckLog
             command = command_class(task_id=task_id, epoch=model.record.epoch)
             context = context.emit(executor_message(member, command))
         context = context.wake_by(check_at[task_id])

@@ -48,13 +48,15 @@ def handle_maintenance_read(context: Context) -> Context:
 def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     """Update the scheduler's offset to Unix time if the machine's clock has jumped.
 
-    After a boot the clock may be hours off until it is set.  It also keeps running while the
-    machine is suspended.
+    `wall_clock` is the offset as just measured: Unix time minus the monotonic clock.  It changes
+    when the clock is first set after a boot, and when the machine was suspended.
     """
     model = context.model
     if wall_clock is None or abs(wall_clock - model.settings.wall_clock) < MIN_CLOCK_JUMP_SECONDS:
         return context
-    flags = model.flag_settings and evolve(model.flag_settings, wall_clock=wall_clock)
+    flags = model.flag_settings  # a second copy of the settings, while a rollout is being undone
+    if flags is not None:
+        flags = evolve(flags, wall_clock=wall_clock)
     context = context.update(
         settings=evolve(model.settings, wall_clock=wall_clock), flag_settings=flags
     )
@@ -94,14 +96,15 @@ def plan_maintenance(context: Context) -> Context:
     model = context.model
     view = context.model.maintenance
     unix_time = model.unix_time(context.now)
+    # ACLs may hide the schedule, and Mesos takes a while to resend inverse offers.  Until then, a
+    # machine without a known maintenance window may still have one.
     schedule_is_reliable = (
         view.schedule_read_at >= view.inverse_offers_voided_at + INVERSE_OFFER_DELAY_SECONDS
     )
     for member in model.record.members:
         windows = tuple(_maintenance_windows(model, member))
-        if member.outside is None and any(
-            maintenance_is_near(model, window, unix_time) for window in windows
-        ):
+        runs_on_mesos = member.outside is None
+        if runs_on_mesos and any(maintenance_is_near(model, w, unix_time) for w in windows):
             if not member.leaves_individually:
                 context = context.update_member(evolve(member, leaving=BY_MAINTENANCE))
         elif member.leaving == BY_MAINTENANCE and (windows or schedule_is_reliable):

@@ -54,6 +54,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
             # A learner that knows only our members could not join, and the list may be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
+    # A new member copies the leader's data, which may be the wrong copy if members disagree.
     if members_disagree(model) and (
         should_add_learner(model, state) or _due_invitation(model, state)
     ):
@@ -70,6 +71,7 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
     below_limit = len(model.record.members) < max_members(model.record)
     if not below_limit or learner(model.record) is not None:
         return None
+    # A member is missing, but cannot be added yet.  Find out why.
     if (reason := adoption_retry_blocker(model)) is not None:
         return Blocked(why=reason)
     if (reason := launch_blocker(model)) is not None:
@@ -84,10 +86,11 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
 def _due_invitation(model: Model, state: Assessment) -> Invitation | None:
     """Return the external member to add next, or None until the other members are stable."""
     record = model.record
-    settled = learner(record) is None and len(record.members) <= record.target_size
-    if record.move is None or not settled or len(state.agreeing) < len(record.members):
-        return None
-    return record.move.invited
+    has_room = learner(record) is None and len(record.members) <= record.target_size
+    all_members_serve = len(state.agreeing) >= len(record.members)
+    if record.move is not None and has_room and all_members_serve:
+        return record.move.invited
+    return None
 
 
 def membership_change_blocker(model: Model, now: float) -> Reason | None:
@@ -97,7 +100,8 @@ def membership_change_blocker(model: Model, now: float) -> Reason | None:
     if model.record.change is not None or not state.serving:
         return None
     if listing is not None and (listing.refusal or listing.cluster_id != model.record.cluster_id):
-        return None  # the status reports this as a finding
+        # etcd denied access to the list, or it is another cluster's.  The status already says so.
+        return None
     if leader_ended(model, state.leader):
         return Reason(Code.WAITING_FOR_NEW_LEADER)
     change = next_change(model, state, now)
@@ -112,13 +116,14 @@ def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
     if now < attempts.until:
         backoff = Reason(Code.MEMBER_BACKOFF, failures=attempts.failures)
         return Blocked(why=backoff, until=attempts.until)
-    places = places_for(model, usable_offers(model, now), 1, now)
+    places = places_for(model, usable_offers(model, now), count=1, now=now)
     if not places:
         return Blocked(why=_no_placement_reason(model, now))
     if places[0].agent_id in avoided_at(model.agent_failures, now):
         # Members failed on this agent: wait a moment for offers of others.
         offers = [model.offers[i] for i in places[0].offer_ids]
-        deadline = min(held.since for held in offers) + model.settings.elsewhere
+        max_hold_seconds = model.settings.elsewhere
+        deadline = min(held.since for held in offers) + max_hold_seconds
         if now < deadline:
             hosts = tuple(sorted({held.offer.hostname for held in offers}))
             return Blocked(why=Reason(Code.WAITING_FOR_OTHER_AGENT, hosts=hosts), until=deadline)
@@ -127,7 +132,7 @@ def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
 
 def _no_placement_reason(model: Model, now: float) -> Reason:
     """Return why no offer can be used for a new member."""
-    excluded_agents = describe_exclusions(excluded_agent_reasons(model, 1, now))
+    excluded_agents = describe_exclusions(excluded_agent_reasons(model, count=1, now=now))
     if model.agents_with_former_members():
         # An agent gets no new member while the task of a former member may still run there.
         tasks = tuple(sorted(model.pending_kills))

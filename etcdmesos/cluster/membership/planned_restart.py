@@ -41,8 +41,10 @@ def planned_restart_blocker(record: Record, member: Member) -> Reason | None:
 def next_member_to_stop(model: Model, state: Assessment, now: float) -> Member | None:
     """Return the next voter to stop for a planned restart, or None if none may be stopped now."""
     record = model.record
-    marked = [m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)]
-    member = next(iter(in_restart_order(marked, state)), None)
+    marked_for_restart = [
+        m for m in voters(record) if m.renewal and not planned_restart_blocker(record, m)
+    ]
+    member = next(iter(in_restart_order(marked_for_restart, state)), None)
     if member is None or model.is_being_killed(member) or model.has_exited(member):
         return None
     return member if gate.allows(model, StopTask.of(member.tasks[-1]), now) else None

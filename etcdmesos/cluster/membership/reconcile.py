@@ -55,8 +55,9 @@ def plan_membership(context: Context) -> Context:
     member_removed = len(planned.model.record.members) < len(context.model.record.members)
     if old_change == new_change and not member_removed:
         return planned
-    # The end of a change is saved before the next one begins.
-    planned = planned.wake_by(context.now + NEXT_STEP_DELAY) if new_change is None else planned
+    if new_change is None:
+        # The change is over.  Save that first, and begin the next one in a step of its own.
+        planned = planned.wake_by(context.now + NEXT_STEP_DELAY)
     return planned.check_again()
 
 
@@ -82,12 +83,12 @@ def _track_cut_off_voters(context: Context, state: Assessment) -> Context:
     if not state.serving and electing(model, now):
         silent = [m.name for m in voters(model.record) if fresh_view(model, m, now) is None]
         answering = previous.keys() - silent
-        return (
-            context.update(disconnected_since=without(previous, *answering))
-            if answering
-            else context
-        )
-    probe_timeout = model.settings.probe_patience  # a silent member is noticed only after this
+        if not answering:
+            return context
+        return context.update(disconnected_since=without(previous, *answering))
+    # A silent member is noticed only after the probe timeout, so a new timer is backdated by up to
+    # that long.  A member that refuses to report its status is not cut off, as it may still serve.
+    probe_timeout = model.settings.probe_patience
     cut_off_since = {
         m.name: previous.get(m.name, now - min(silent_for(model, m, now), probe_timeout))
         for m in voters(model.record)
@@ -102,12 +103,12 @@ def _next_step(context: Context, state: Assessment) -> Context:
     """Read etcd's member list if it is stale, or else continue or start one change."""
     model = context.model
     view = context.model.membership
-    if (
-        model.under_way(OfMembership)
-        or not (state.serving or _list_may_be_shorter(model, state, context.now))
-        or model.record.cluster_id == ""
-    ):
+    if model.under_way(OfMembership):
         return context
+    if not state.serving and not _list_may_be_shorter(model, state, context.now):
+        return context
+    if model.record.cluster_id == "":
+        return context  # a member list could not be verified as this cluster's
     if leader_ended(model, state.leader):
         return context  # followers would forward requests to the dead leader, and never answer
     if context.now < view.next_request_at:
@@ -126,6 +127,12 @@ def _next_step(context: Context, state: Assessment) -> Context:
         return context  # etcd denied access and would refuse any change, which the status reports
     if change is not None:
         return continue_change(context, change, listing, state)
+    return _start_next_change(context, state)
+
+
+def _start_next_change(context: Context, state: Assessment) -> Context:
+    """Prepare and start the membership change that is due, or else a planned restart."""
+    model = context.model
     upcoming = next_change(model, state, context.now)
     if (
         isinstance(upcoming, Repair)
@@ -136,13 +143,14 @@ def _next_step(context: Context, state: Assessment) -> Context:
         transferring = transfer_leadership_before_stop(context, upcoming.member, state)
         if transferring is not None:
             return transferring
-    if not (isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming)):
-        # This change needs no backup first.  Stop waiting for one, unless a rollout needs it.
-        context = context if model.record.rollout is not None else reset_backup_wait(context)
-    elif upcoming.member is not None:
+    if isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming):
+        assert upcoming.member is not None
         context, must_wait = wait_for_backup(context, upcoming.member, state)
         if must_wait:
             return context
+    elif model.record.rollout is None:
+        # Neither this change nor a rollout needs a backup first, so stop waiting for one.
+        context = reset_backup_wait(context)
     if isinstance(upcoming, Placement | Invitation):
         # A new member copies the leader's data, so first check that the members' data is equal.
         context, must_wait = compare_before_adding(context)
@@ -194,7 +202,9 @@ def _forget_unlisted_members(
 ) -> Context:
     """Remove from the record the members that etcd does not list, while no quorum seems to serve.
 
-    This requests nothing from etcd, except to complete a promotion that blocks the cleanup.
+    Such members still count towards the quorum that the scheduler expects.  This requests nothing
+    from etcd, except to complete a promotion: only one change may be in progress, so that must end
+    before a removal can start.
     """
     if change is not None and change.kind is ChangeKind.ADD:
         newcomer = context.model.record.member(change.member)
@@ -206,11 +216,9 @@ def _forget_unlisted_members(
         promotion_blocks_cleanup = change.kind is ChangeKind.PROMOTE and unlisted_member_removal(
             context.model.record, listing
         )
-        return (
-            continue_change(context, change, listing, state)
-            if removal_done or promotion_blocks_cleanup
-            else context
-        )
+        if removal_done or promotion_blocks_cleanup:
+            return continue_change(context, change, listing, state)
+        return context
     repair = unlisted_member_removal(context.model.record, listing)
     return context if repair is None else _start_repair(context, repair)
 
@@ -243,6 +251,7 @@ def _start_repair(context: Context, repair: Repair) -> Context:
     context = context.update_record(change=change)
     if repair.member is not None and repair.kind is ChangeKind.REMOVE:
         context = context.update_member(advance_member(repair.member, "removal_begun"))
+    # Failed requests and leader transfers are counted per change.
     view = evolve(context.model.membership, failures=0, failure="", unsettled_since=None)
     context = context.update(membership=view, leader_transfer=LeaderTransferView())
     listing = view.member_list

@@ -19,13 +19,18 @@ TIMEOUT_SECONDS = 10.0
 
 
 def check_record(context: Context) -> Context:
-    """Read the master's state and the list of backups, once per subscription."""
+    """Request the master's state and the list of backups, which may prove the record outdated.
+
+    An outdated record lists former members, which would serve old data if they were restarted.  The
+    check is made once per subscription, and only if this scheduler has not seen a quorum.
+    """
     model = context.model
     mesos = context.model.mesos
     quorum_seen = model.write_probe.committed_at is not None or not quorum_missing(
         model, context.now
     )
-    if mesos.record_check_until is None and not quorum_seen:
+    already_checked = mesos.record_check_until is not None
+    if not already_checked and not quorum_seen:
         mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)
         context = plan_catalogue_read(context.update(mesos=mesos))
         if mesos.master_state is None:
@@ -34,7 +39,10 @@ def check_record(context: Context) -> Context:
 
 
 def record_check_deadline(model: Model, now: float) -> float | None:
-    """Return until when restarts wait for the answers, or None if they do not wait."""
+    """Return until when restarts wait for the master's state and the list of backups, or None.
+
+    `check_record` requests these, because they may show that the record is outdated.
+    """
     until = model.mesos.record_check_until
     if until is None or now >= until:
         return None

@@ -55,6 +55,7 @@ def plan_restarts(context: Context) -> Context:
         if context.now < (blocked_until := start_blocked_until(context.model, member)):
             context = context.wake_by(blocked_until)
     if next_restart(context.model, context.now) is not None:
+        # An outdated record would make former members serve old data, so check it first.
         context = check_record(context)
     if (deadline := record_check_deadline(context.model, context.now)) is not None:
         return context.wake_by(deadline)
@@ -72,7 +73,10 @@ def restart_seed(context: Context) -> Context:
 
 
 def retry_missing_data_before_seeding(context: Context) -> Context:
-    """Look again for missing data while a reseed chooses its seed."""
+    """Restart the members whose data was not found, while a reseed still chooses its seed.
+
+    Their disks may have been mounted since, and their data could then be the best copy.
+    """
     return plan_restarts(context) if is_choosing_seed(context.model) else context
 
 
@@ -112,8 +116,9 @@ def _replace_if_too_small_to_restart(context: Context) -> Context:
     for member in voters(context.model.record):
         stopped = context.model.is_being_killed(member) or context.model.has_exited(member)
         if restart_requested(member) and not stopped:
-            leaving = member.leaving or member.renewal
-            context = context.update_member(evolve(member, renewal="", leaving=leaving))
+            # The reason for the restart (`renewal`) becomes the reason for the replacement.
+            why_replaced = member.leaving or member.renewal
+            context = context.update_member(evolve(member, renewal="", leaving=why_replaced))
     return context
 
 
@@ -138,6 +143,7 @@ def _clear_finished_recovery(context: Context) -> Context:
         if record.member(name) is None
         or (name in state.agreeing and view.restarted_at <= stable_cutoff)
     ]
+    # For the other members, note whether a quorum has committed a write since their restart.
     committed_at = model.write_probe.committed_at or 0.0
     restarts = {
         name: evolve(view, quorum_served=committed_at > view.restarted_at)
@@ -156,13 +162,14 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     settings = _restart_settings(model, restart)
     tries = model.restarts.get(restart.member.name, RestartView()).tries + 1
     # One failure says little, so the first retry comes soon.  After that, the delay doubles.
-    again_at = context.now + exponential_backoff(settings.retry_first, settings.retry_most, tries)
+    retry_at = context.now + exponential_backoff(settings.retry_first, settings.retry_most, tries)
     member = with_restart_tls(without_restart_mark(restart.member), settings)
     launch_config = current_launch_config(model.record, settings)
     if settings.etcd_options and _options_unknown(model, restart):
         del launch_config["options"]  # the options are a guess, so do not save them
-    if restart.amounts.memory > settings.memory:
-        launch_config[RAISED_MEMORY] = f"{restart.amounts.memory:g}"
+    task_memory = restart.fitting_settings.memory
+    if task_memory > settings.memory:
+        launch_config[RAISED_MEMORY] = f"{task_memory:g}"
     member = with_task(
         advance_member(member, "restarted"), place, model.unix_time(context.now), launch_config
     )
@@ -178,14 +185,16 @@ def _relaunch(context: Context, restart: Restartable) -> Context:
     # The member's view is dropped below, so save the highest revision that was seen.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
     if seed_of(record) == member:
-        # The seed's ID is not known yet, and the saved one is that of the data it set aside.
+        # The saved ID is the one from the old cluster.  The seed's restored data has a new ID that
+        # is not known yet, so the executor is given none.
         task = server_task(evolve(member, id=""), place, record, settings, own_data=True)
-        record = evolve(record, reseed=record.reseed and evolve(record.reseed, restarted=True))
+        if record.reseed is not None:
+            record = evolve(record, reseed=evolve(record.reseed, restarted=True))
     else:
         task = server_task(member, place, record, settings, own_data=True)
     counters = model.counters
     planned = bool(restart.member.renewal)
-    view = RestartView(tries=tries, restarted_at=context.now, retry_at=again_at, planned=planned)
+    view = RestartView(tries=tries, restarted_at=context.now, retry_at=retry_at, planned=planned)
     # Give the member its full timeout again.  Otherwise one that restarts late would be removed
     # just before it returns.
     context = reset_absence_timer(context, member.name)
@@ -205,19 +214,20 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
     previous etcd, it also keeps its options: their names differ between versions, and etcd exits at
     once on an unknown option.
     """
-    amounts = restart.amounts
+    fitting_settings = restart.fitting_settings
     previous_config = launched_with(model, restart.member)
     tries = model.restarts.get(restart.member.name, RestartView()).tries
     settings = evolve(
-        amounts,
+        fitting_settings,
         artifacts=restart.programs,
         # Memory that was raised above the flags is not saved as the member's setting.  Otherwise a
         # rollout would see a difference, and take the memory away again.
-        memory=min(amounts.memory, model.settings.memory),
+        memory=min(fitting_settings.memory, model.settings.memory),
         task_user=previous_config.get("user", model.settings.task_user),
         container_image=image_for(model, restart.member, tries),
     )
-    if restart.programs == model.settings.artifacts:
+    runs_current_programs = restart.programs == model.settings.artifacts
+    if runs_current_programs:
         return settings
     if _options_unknown(model, restart):
         # The options were probably those of the current flags.  In case etcd exits because of them,
@@ -240,7 +250,8 @@ def _options_unknown(model: Model, restart: Restartable) -> bool:
 def _displace_pending_learner(context: Context, place: Placement) -> Context:
     """Take the placement away from a learner that is being added on the agent of `place`.
 
-    The learner stays in the record until a quorum serves and shows whether etcd lists it.
+    A member is about to restart at `place`, and takes precedence.  The learner stays in the record,
+    without an agent, until a quorum serves and shows whether etcd has already added it.
     """
     for member in context.model.record.members:
         if member.step is Step.ADDING and member.agent_id == place.agent_id:

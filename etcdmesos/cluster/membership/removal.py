@@ -20,11 +20,13 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 def release_tasks_and_volumes(
     context: Context, members: Sequence[Member], *, keep: float = 0.0
 ) -> Context:
-    """Prepare for `members` to leave the record, and keep their volumes for `keep` seconds.
+    """Arrange that the tasks and volumes of `members` are cleaned up after these leave the record.
 
-    Their tasks become strays: tasks without a member, which `plan_kills` kills.
+    `plan_kills` kills the tasks that belong to no member.  The volumes are destroyed after `keep`
+    seconds.
     """
-    # A task that has no status yet was still launched.  It needs a status to be found as a stray.
+    # `plan_kills` finds such tasks by their status.  So assume one for each task that was launched
+    # but has not reported yet.
     assumed_statuses = {
         task.id: TaskStatus(
             task_id=task.id,
@@ -52,6 +54,7 @@ def remove_from_record(context: Context, member: Member) -> Context:
     elif not planned_removal:
         context = _back_off_after_failure(context, member)
     if member.corrupt:
+        # Keep the corrupt member's data for a while, as that of a former member.
         leftovers = leftovers_after_corruption(model, member, context.now)
         context = with_leftovers(context, *leftovers).update_record(corrupt_removed=member.name)
     return (
@@ -82,9 +85,13 @@ def _save_removed_external_member(context: Context, member: Member) -> Context:
 
 
 def _back_off_after_failure(context: Context, member: Member) -> Context:
-    """Back off from the agent on which `member` failed, and count the failure if it was new."""
+    """Make the agent on which `member` failed less preferred for new members.
+
+    If the member had only just joined, this also counts as a failed attempt to add a member.
+    """
     model = context.model
     failure = _failure_kind(member)
+    # Another program may be using the member's ports, so avoid them too, unless no task tried them.
     ports = frozenset[int]() if failure is Failure.ADDITION else member.ports
     agent_failures = back_off_from(
         model.agent_failures, {member.agent_id: ports}, failure, model.settings, context.now
@@ -99,17 +106,15 @@ def _count_failed_attempt(context: Context, member: Member) -> Context:
     since = model.joining_since.get(member.name)
     if since is None or not member.tasks:
         return context
-    if member.role is Role.VOTER and context.now - since >= settings.retry_most:
+    joined_long_ago = context.now - since >= settings.retry_most
+    if member.role is Role.VOTER and joined_long_ago:
         return context
     task_statuses = statuses(model, member)
     exit_reasons = [
         member_death_reason(member.name, status) for status in task_statuses if status.dead
     ]
-    details = (
-        {"said": task_statuses[-1].health_problem}
-        if task_statuses and task_statuses[-1].health_problem
-        else {}
-    )
+    health_problem = task_statuses[-1].health_problem if task_statuses else ""
+    details = {"said": health_problem} if health_problem else {}
     never_served = Reason(
         Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **details
     )

@@ -127,7 +127,8 @@ def _learner_repair(model: Model, state: Assessment, now: float) -> Repair | Non
     failure = reason_to_replace(model, member, now)
     since = model.joining_since.get(member.name, now)
     timeout = learner_timeout(model)
-    if member.outside is not None and member.step is Step.LAUNCHING:
+    awaits_start_by_operator = member.outside is not None and member.step is Step.LAUNCHING
+    if awaits_start_by_operator:
         timeout = EXTERNAL_START_TIMEOUT_SECONDS
     if failure is None and now - since >= timeout:
         failure = Reason(Code.LEARNER_TIMEOUT, member=member.name, seconds=timeout)
@@ -148,8 +149,10 @@ def _learner_is_unneeded(model: Model, member: Member, now: float) -> bool:
     """Return whether the learner `member` is no longer needed, or blocks a more urgent change."""
     if len(model.record.members) > max_members(model.record):
         return True
-    if member.outside is None:
+    is_external = member.outside is not None
+    if not is_external:
         return False
+    # An external learner is needed only while the cluster moves out of Mesos.
     if not model.record.is_moving_out or member.leaving:
         return True
     # No other change is possible until the operator starts this external learner, which may take
@@ -196,11 +199,13 @@ def _failed_voter_removal(model: Model, listing: MemberList, now: float) -> Repa
     if joining is not None and not _has_started(model, joining, listing):
         return None
     for member in model.record.members:
-        failure = (
-            reasons_to_replace(model, now).get(member.name) if member.role is Role.VOTER else None
-        )
-        entry = entry_of(member, listing) if failure is not None else None
-        if failure and entry and gate.allows(model, RemoveFromCluster(entry), now):
+        if member.role is not Role.VOTER:
+            continue
+        failure = reasons_to_replace(model, now).get(member.name)
+        if failure is None:
+            continue
+        entry = entry_of(member, listing)
+        if entry is not None and gate.allows(model, RemoveFromCluster(entry), now):
             return Repair(kind=ChangeKind.REMOVE, member=member, id=entry.id, why=failure)
     return None
 

@@ -40,13 +40,17 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     """Return the members to restart with their data as soon as their agents have capacity.
 
     Without a quorum this includes every member that left data, because an agent may be away for
-    days.  It also includes data that was written off, because a disk may be mounted late.
+    days.  It also includes members whose data was not found or that were declared dead, because a
+    disk may be mounted late.
     """
     if (seed := seed_of(model.record)) is not None:
+        # A reseed or restore has started its new cluster, whose only member is the seed.
         recovering = model.phase in ("reseeding", "restoring")
         data_left = has_data(model, seed) or _agent_may_have_new_id(model, seed, now)
-        return (seed,) if recovering and data_left and artifacts_without_quorum(model, seed) else ()
+        can_restart = recovering and data_left and artifacts_without_quorum(model, seed)
+        return (seed,) if can_restart else ()
     if is_choosing_seed(model):
+        # Search once more for missing data, because it could be the best copy for the seed.
         data_not_found = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
         return tuple(
             member
@@ -55,23 +59,25 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
         )
     if not _may_restart(model, now):
         return ()
-    no_quorum = quorum_missing(model, now)
+    should_restart = _may_have_data if quorum_missing(model, now) else restarts_in_place
     return tuple(
         member
         for member in model.record.members
-        if (
-            has_data(model, member)
-            or may_turn_up(model, member)
-            or _agent_may_have_new_id(model, member, now)
-            if no_quorum
-            else restarts_in_place(model, member, now)
-        )
-        and _restart_artifacts(model, member, now) is not None
+        if should_restart(model, member, now) and _restart_artifacts(model, member, now) is not None
+    )
+
+
+def _may_have_data(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` seems to be down, and a new task might find its data."""
+    return (
+        has_data(model, member)
+        or may_turn_up(model, member)
+        or _agent_may_have_new_id(model, member, now)
     )
 
 
 def is_choosing_seed(model: Model) -> bool:
-    """Return whether a reseed is comparing the survivors, so that another copy can still count."""
+    """Return whether a reseed is still comparing the surviving members' data to choose its seed."""
     reseed = model.record.reseed
     holding = reseed is not None and reseed.stage is ReseedStage.HOLDING
     return holding and model.phase == "reseeding" and not all_ended(model)
@@ -80,15 +86,17 @@ def is_choosing_seed(model: Model) -> bool:
 def _may_restart(model: Model, now: float) -> bool:
     """Return whether members may be restarted in the current phase.
 
-    That includes recovering, because a new master reports nothing for ten minutes about agents that
-    have not registered again.
+    That includes the phase "recovering", in which the scheduler waits for the states of its tasks.
+    A new master reports nothing for ten minutes about agents that have not registered again, and
+    the other members must not stay down for that long.
     """
     if awaiting_launch_config(model) and model.under_way(ReadMasterState):
-        return False  # members keep their launch config, which the master is about to report
+        # A restart reuses the member's launch config, which the master is about to report.
+        return False
     if model.phase == "reseeding":
-        return all_ended(model)  # that also abandons the reseed
+        return all_ended(model)  # if all members have exited, the reseed is being abandoned
     if model.phase == "restoring":
-        return active_restore(model) is None  # the restore has just been rolled back
+        return active_restore(model) is None  # true if the restore has just been reverted
     if model.phase != "recovering":
         return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
     record = model.record
@@ -106,8 +114,8 @@ def _may_restart(model: Model, now: float) -> bool:
 def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
     """Return whether the agent of `member` may have returned with another ID.
 
-    Mesos then no longer knows the task, and the member does not answer.  If the member still runs,
-    the new executor detects that.
+    Mesos then no longer knows the task, and the member does not answer.  A restart is safe even if
+    this guess is wrong, because the new executor detects an etcd that still runs.
     """
     unreported = model.mesos.unreconciled_tasks
     unseen_tasks = [
@@ -138,7 +146,7 @@ def members_due_for_restart(model: Model, now: float) -> Iterator[Member]:
 def earliest_restart_time(model: Model, member: Member) -> float:
     """Return the earliest time for the next restart of `member`."""
     if member.data_gone:
-        return look_of(model, member).due_at
+        return look_of(model, member).due_at  # the next search for its missing data
     restart = model.restarts.get(member.name)
     return -math.inf if restart is None else restart.retry_at
 
@@ -150,7 +158,7 @@ class Restartable:
     member: Member
     place: Placement
     programs: Artifacts
-    amounts: Settings
+    fitting_settings: Settings
     """A copy of the settings holds the resource amounts that fit into `place`."""
 
 
@@ -163,7 +171,9 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     no_quorum = quorum_missing(model, now)
     reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
-    for member in members_due_for_restart(model, now) if offers else ():
+    if not offers:
+        return None
+    for member in members_due_for_restart(model, now):
         claim = model.record.claim_of(member.name)
         candidates = offers_of_members_machine(
             _allowed_offers(offers, model, member, no_quorum), member, model.record
@@ -174,16 +184,17 @@ def next_restart(model: Model, now: float) -> Restartable | None:
         programs = _restart_artifacts(model, member, now)
         if programs is None:
             continue
-        for amounts in resource_choices(model, member):
-            if (place := restart_placement(candidates, member, amounts, claim)) is not None:
-                return Restartable(member, place, programs, amounts)
+        for settings in resource_choices(model, member):
+            if (place := restart_placement(candidates, member, settings, claim)) is not None:
+                return Restartable(member, place, programs, settings)
     return None
 
 
 def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
-    """Return a shortage if `member` is a seed whose address has changed since it was started.
+    """Return why `member` cannot restart on `offer` if it is a seed whose address has changed.
 
-    No member could join its cluster, and clients may have written to it.
+    The seed's new cluster lists it at the address at which it was started, so no member could join
+    it at another one.  Nor can the seed simply be dropped, as clients may have written to it.
     """
     listed_address = member.tasks[-1].new_address or member.host
     if member != seed_of(model.record) or offer.address == listed_address:
@@ -201,12 +212,15 @@ def _allowed_offers(
     The agent must run no other member and no task of this member.  Its hostname must not belong to
     another member.
     """
-    elsewhere = (other for other in model.record.members if other.host != member.host)
-    other_hostnames = {other.hostname for other in elsewhere} - {member.hostname}
+    on_other_machines = (other for other in model.record.members if other.host != member.host)
+    other_hostnames = {other.hostname for other in on_other_machines} - {member.hostname}
     excluded_agents = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
     if model.settings.single_instance_per_agent:
         others = (other for other in model.record.members if other.name != member.name)
-        excluded_agents |= {other.agent_id for other in others if other.tasks or not no_quorum}
+        if no_quorum:
+            # A learner without a task cannot be added now, so it does not occupy its agent.
+            others = (other for other in others if other.tasks)
+        excluded_agents |= {other.agent_id for other in others}
     return [
         o for o in offers if o.agent_id not in excluded_agents and o.hostname not in other_hostnames
     ]

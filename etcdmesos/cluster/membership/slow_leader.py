@@ -28,12 +28,12 @@ def move_leadership_from_slow_disk(context: Context) -> Context:
     now = context.now
     state = assess(model, now)
     slow_members = (m for m in model.record.members if model.member_view(m.name).disk.still_slow)
-    if not any(member.id == state.leader for member in slow_members) or _transfer_must_wait(
-        model, now
-    ):
+    leader_is_slow = any(member.id == state.leader for member in slow_members)
+    if not leader_is_slow or _transfer_must_wait(model, now):
         return context
     for member in ranked_successors(model, state, now):
-        if model.member_view(member.name).disk.fast and not (member.leaving or member.renewal):
+        will_be_stopped = member.leaving or member.renewal  # for a replacement or a restart
+        if model.member_view(member.name).disk.fast and not will_be_stopped:
             return transfer_leadership(context.update(slow_leader_transfer_at=now), state, member)
     return context
 
@@ -44,5 +44,5 @@ def _transfer_must_wait(model: Model, now: float) -> bool:
     return (
         any(at is not None and now < at + COOLDOWN_SECONDS for at in last_attempts)
         or any(in_progress(model, operation, now) for operation in Operation)
-        or leader_transfer_blocker(model, now, "") is not None
+        or leader_transfer_blocker(model, now, name="") is not None  # "" means any follower
     )

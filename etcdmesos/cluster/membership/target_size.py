@@ -14,7 +14,11 @@ from etcdmesos.cluster.state.settings import Settings
 
 
 def with_cluster_size_flag(record: Record, settings: Settings) -> Record:
-    """Return `record` with -cluster-size as its target size, if that value is new."""
+    """Return `record` with -cluster-size as its target size, if that value is new.
+
+    Each value takes effect only once.  Otherwise a scheduler that restarts with its old flag would
+    undo a resize that the operator has requested since.
+    """
     applied_sizes = record.sizes_given or (record.target_size,)
     if settings.cluster_size_given and settings.cluster_size not in applied_sizes:
         size = settings.cluster_size

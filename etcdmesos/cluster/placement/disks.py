@@ -33,20 +33,19 @@ def take_volume_disk(
     volume_settings = settings.volumes
     if volume_settings is None:
         return None, resources
+    # The root disk must hold the member's sandbox as well as its volume.
     sandbox_size = settings.disk if volume_settings.type is VolumeType.ROOT else 0.0
     for index, disk in enumerate(resources):
         if (
             _can_hold_volume(disk, volume_settings)
             and disk.amount >= volume_settings.size + sandbox_size
         ):
+            # Mesos cannot split a MOUNT disk, so the volume takes all of it.
             size = disk.amount if volume_settings.type is VolumeType.MOUNT else volume_settings.size
             rest = evolve(disk, amount=round(disk.amount - size, 3))
             remainder = (rest,) if rest.amount else ()
-            return evolve(disk, amount=size), (
-                *resources[:index],
-                *remainder,
-                *resources[index + 1 :],
-            )
+            remaining_resources = (*resources[:index], *remainder, *resources[index + 1 :])
+            return evolve(disk, amount=size), remaining_resources
     raise ValueError(f"no {volume_settings.type.value} disk has {volume_settings.size:g} MiB")
 
 

@@ -46,14 +46,15 @@ def places_for(
 ) -> tuple[Placement, ...]:
     """Return placements on `offers` for up to `count` new members, beside the current members."""
     unix_time = model.unix_time(now)
+    agents_with_maintenance = {
+        o.agent_id for o in offers if o.unavailability and unix_time < o.unavailability.end
+    }
     return places.choose_placements(
         offers,
         count,
         model.settings,
         placed=_staying_members(model),
-        leaving={
-            o.agent_id for o in offers if o.unavailability and unix_time < o.unavailability.end
-        },
+        leaving=agents_with_maintenance,
         backed_off=backed_off_at(model.agent_failures, now),
         avoided=avoided_at(model.agent_failures, now),
         doubtful=ports_of_failures(model.agent_failures),
@@ -84,13 +85,12 @@ def excluded_agent_reasons(model: Model, count: int, now: float) -> dict[str, st
         if model.mesos.master_state
         else {}
     )
+    reasons = {**never_offered, **model.offer_search.ruled_out, **by_constraint}
     # Leave out the agents that already have a member, because no fix would let them take another.
-    occupied_agents = [
-        m.agent_id for m in model.record.members if settings.single_instance_per_agent
-    ]
-    return without(
-        {**never_offered, **model.offer_search.ruled_out, **by_constraint}, *occupied_agents
+    occupied_agents = (
+        [m.agent_id for m in model.record.members] if settings.single_instance_per_agent else []
     )
+    return without(reasons, *occupied_agents)
 
 
 def _staying_members(model: Model) -> tuple[Member, ...]:

@@ -40,7 +40,7 @@ PORTS = 2
 
 def ports_per_member(settings: Settings) -> int:
     """Return how many ports a member needs, including a separate one for metrics if configured."""
-    return PORTS + settings.plain_metrics
+    return PORTS + 1 if settings.plain_metrics else PORTS
 
 
 @define
@@ -68,9 +68,9 @@ def choose_placements(
     `settings.single_instance_per_agent`, no agent gets a second member.  The same offers always
     give the same placements.
 
-    Other agents are preferred to those that are `backed_off`, `avoided` or `leaving`; see
-    `Candidate`.  The lowest free ports are used.  `doubtful` has, by agent, the ports of failed
-    members, which are used last.
+    Other agents are preferred to those that had a recent failure (`backed_off`), seem broken
+    (`avoided`) or are scheduled for maintenance (`leaving`).  The lowest free ports are used.
+    `doubtful` has, by agent, the ports of failed members, which are used last.
     """
     pools = _pools_by_agent(offers)
     chosen = _select_agents(pools, count, settings, placed, backed_off, avoided, leaving)
@@ -104,7 +104,8 @@ def restart_placement(
         settings = with_wanted_memory if _capacity(pool.resources, with_wanted_memory) else settings
         offered_ports = port_ranges(pool.resources)
         has_ports = all(any(r.begin <= port <= r.end for r in offered_ports) for port in ports)
-        if has_ports and _capacity(pool.resources, settings) and (volumes or not member.volume):
+        volume_missing = member.volume and not volumes
+        if has_ports and _capacity(pool.resources, settings) and not volume_missing:
             metrics_ports = _restart_metrics_ports(pool, member) if plain_metrics else ()
             place = _take_placement(pool, settings, (*ports, *metrics_ports))
             return evolve(place, volume=volumes[0]) if member.volume else place
@@ -128,7 +129,8 @@ def restart_shortage(
         return Shortage(
             ShortageKind.VOLUME, " and ".join([*port_problems, "its volume is missing"])
         )
-    text = " and ".join(port_problems or shortages_by_agent([offer], settings).values())
+    problems = port_problems or shortages_by_agent([offer], settings).values()
+    text = " and ".join(problems)
     return Shortage(ShortageKind.CAPACITY, text) if text else None
 
 
@@ -141,13 +143,16 @@ def offers_of_members_machine(
     volume, then the name, and then the address.
     """
     volume = record.claim_of(member.name).volume_id
-    for offer in offers if member.volume else ():
-        if volume in map(volume_id, offer.resources):
-            return [other for other in offers if other.agent_id == offer.agent_id]
+    if member.volume:
+        for offer in offers:
+            if volume in map(volume_id, offer.resources):
+                return [other for other in offers if other.agent_id == offer.agent_id]
     same_name = [offer for offer in offers if offer.hostname == member.hostname]
-    if same_address := [offer for offer in same_name or offers if offer.address == member.host]:
+    candidates = same_name or offers
+    if same_address := [offer for offer in candidates if offer.address == member.host]:
         return same_address
-    # Machines that were cloned may all have the same name.
+    # The address has changed.  The name alone is not enough if machines were cloned and share it,
+    # so in that case the agent ID must match too.
     cloned = any(m.hostname == member.hostname and m.host != member.host for m in record.members)
     return [offer for offer in same_name if offer.agent_id == member.agent_id or not cloned]
 
@@ -158,11 +163,11 @@ def _restart_metrics_ports(pool: _Pool, member: Member) -> tuple[int, ...]:
     The result is empty if no port is free.  The member then restarts without one.
     """
     taken = {member.peer_port, member.client_port}
-    free = [port for port in lowest_ports(pool.resources, 3) if port not in taken]
+    free = [port for port in lowest_ports(pool.resources, PORTS + 1) if port not in taken]
     offered_ports = port_ranges(pool.resources)
     if any(r.begin <= member.metrics_port <= r.end for r in offered_ports):
         return (member.metrics_port,)
-    return tuple(free[:1])
+    return (free[0],) if free else ()
 
 
 def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...]) -> Settings:
@@ -176,6 +181,7 @@ def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...
         if own_resources
         else ResourceTotals()
     )
+    # The totals are in thousandths.  A resource of which nothing is reserved keeps its setting.
     return evolve(
         settings,
         volumes=None,
@@ -216,14 +222,14 @@ def excluded_by_constraints(
         if settings.single_instance_per_agent
         else set()
     )
-    return {
-        agent: str(constraint)
-        for agent, pool in pools.items()
-        if agent not in occupied
-        and _capacity(pool.resources, settings)
-        and (constraint := first_violated(settings.constraints, pool.offers[0], neighbours))
-        is not None
-    }
+    excluded = {}
+    for agent, pool in pools.items():
+        if agent in occupied or not _capacity(pool.resources, settings):
+            continue
+        constraint = first_violated(settings.constraints, pool.offers[0], neighbours)
+        if constraint is not None:
+            excluded[agent] = str(constraint)
+    return excluded
 
 
 def member_fits_offer(offer: Offer, settings: Settings) -> bool:
@@ -327,7 +333,9 @@ def _pools_by_agent(offers: Iterable[Offer]) -> dict[str, _Pool]:
     for offer in sorted(offers, key=_offer_id):
         pool = pools.get(offer.agent_id)
         if pool is None:
-            pools[offer.agent_id] = _Pool([offer], offer.resources, set())
+            pools[offer.agent_id] = _Pool(
+                offers=[offer], resources=offer.resources, used_ports=set()
+            )
         else:
             pool.offers.append(offer)
             pool.resources += offer.resources

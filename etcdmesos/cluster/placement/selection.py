@@ -70,6 +70,8 @@ def select(
     recent failures, with the most room to spare, with the lowest ID.
     """
     used_values = [[constraint.value_of(member) for member in placed] for constraint in constraints]
+    # Drop the agents that can never be admitted.  GROUP_BY may admit an agent after other members
+    # have been placed, so here it is checked as if there were no members yet.
     eligible = [
         candidate
         for candidate in candidates
@@ -125,6 +127,7 @@ class _Search:
         if len(self.chosen) >= goal:
             return True
         kind_counts = frozenset(Counter(self.kinds[c.agent_id] for c in self.chosen).items())
+        # Agents of one kind are interchangeable, so a choice with the same counts fails again.
         if kind_counts in self.dead_ends or self.steps >= MAX_SEARCH_STEPS:
             return False
         self.steps += 1
@@ -137,7 +140,10 @@ class _Search:
         return False
 
     def _preferred(self) -> Iterator[Candidate]:
-        """Yield the best agent of each kind that may take the next member, best first."""
+        """Yield the agents that may take the next member, best first.
+
+        Agents of one kind are alike to the constraints, so only the best of each kind is tried.
+        """
         with_room = [c for c in self.candidates if self.used[c.agent_id] < c.room]
         tried_kinds: set[ConstraintValues] = set()
         for candidate in sorted(with_room, key=self._rank):
@@ -263,7 +269,9 @@ def back_off_from(
     }
     for agent, ports in failed.items():
         previous = recent.get(agent, _NO_FAILURES)
-        failures = previous.failures + (failure is not Failure.ADDITION)
+        # If etcd did not add the member, no task was launched, so the agent is not to blame.
+        agent_may_be_at_fault = failure is not Failure.ADDITION
+        failures = previous.failures + 1 if agent_may_be_at_fault else previous.failures
         seconds = exponential_backoff(settings.agent_backoff, max_backoff, max(1, failures))
         recent[agent] = AgentFailures(
             failures=failures, until=now + seconds, last=failure, ports=previous.ports | ports

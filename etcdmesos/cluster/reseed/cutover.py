@@ -24,19 +24,20 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     record = model.record
     view = model.member_view(seed.name)
     assert view.latest is not None
+    reseeds = (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))
     history: dict[str, Any] = {
-        "reseeds": (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))[
-            -MAX_RECOVERY_HISTORY:
-        ],
+        "reseeds": reseeds[-MAX_RECOVERY_HISTORY:],
         "reseed_count": record.reseed_count + 1,
     }
     if reseed.cluster_was_serving and reseed.point is not None:
+        # This was a rollback, which the history lists as a restore instead of a reseed.
         entry = _rollback_history_entry(model, reseed, reseed.point, seed, context.now)
         history = {"restores": (*record.restores, entry)[-MAX_RECOVERY_HISTORY:]}
     # After a rollback, do not keep the other members' volumes.  The undo backup has their data, and
     # their agents may have no room for a second volume.
     keep_seconds = 0.0 if reseed.cluster_was_serving else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
+    # Remember the former members whose data is kept, as it may have writes that the seed lacks.
     context = with_leftovers(
         release_tasks_and_volumes(context, others, keep=keep_seconds),
         *leftovers_after_reseed(model, reseed, context.now),

@@ -210,7 +210,8 @@ def record_attempt(context: Context) -> Context:
         details=begun.details,
     )
     highest = highest_revision(model)
-    # An etcd that has not responded since it started counts as already restarted.
+    # Before a reseed, a majority that hangs is restarted once.  An etcd that has not responded
+    # since it started counts as already restarted.
     context = _mark_restarted(
         context, (m.name for m in model.record.members if is_loading(model, m))
     )
@@ -223,7 +224,7 @@ def record_operator_request(context: Context) -> Context:
     """Record that the operator has requested the attempt that is in progress."""
     request = event_of(context, OperatorRequested)
     if request.member and not _current_reseed(context).cluster_was_serving:
-        # The operator wants that member's own data.
+        # The operator wants that member's own data, so forget any backup that was chosen instead.
         context = context.update_reseed(point=None, survivor_revision=0)
     return context.update_reseed(
         why=request.why, by_operator=True, unproven=True, member=request.member
@@ -257,7 +258,10 @@ def choose_member_to_copy(context: Context) -> Context:
 
 
 def record_undo(context: Context) -> Context:
-    """Save the name of the backup that undoes the rollback, and what it may lack."""
+    """Save the name of the backup that undoes the rollback, and a warning if it may lack writes.
+
+    The member that provided it need not be the seed, so the choice of member is cleared.
+    """
     saved = event_of(context, UndoSaved)
     details = _current_reseed(context).details
     caveat = "; ".join(filter(None, [details.caveat, saved.warning]))
@@ -270,15 +274,21 @@ def choose_backup(context: Context) -> Context:
     """Have the seed restore the backup instead of its own data."""
     point = event_of(context, BackupPreferred).point
     best = candidates(context.model)[0]
-    survivor_revision = best.own_revision if point.moment is not None else 0
+    # The best member's own revision shows how much the change log recovered.  0 means nothing.
+    uses_change_log = point.moment is not None
+    survivor_revision = best.own_revision if uses_change_log else 0
     return context.update_reseed(point=point, survivor_revision=survivor_revision)
 
 
 def drop_backup(context: Context) -> Context:
-    """Forget the backup, so that all copies are compared again."""
+    """Forget the backup that was chosen for the seed, so that all copies are compared again.
+
+    If the event gives a reason, this attempt no longer combines a backup with the change log.
+    """
     why = event_of(context, BackupDropped).why
     failures = _current_reseed(context).failures
-    failures = {**failures, change_log.NOT_RESTORED: why} if why else failures
+    if why:
+        failures = {**failures, change_log.NOT_RESTORED: why}
     return context.update_reseed(point=None, survivor_revision=0, seed="", failures=failures)
 
 
@@ -288,45 +298,47 @@ def choose_member_to_extend(context: Context) -> Context:
 
 
 def clear_choice(context: Context) -> Context:
-    """Forget the choice, so that the best candidate is chosen again."""
+    """Forget which member was chosen as the seed, so that the candidates are compared again."""
     return context.update_reseed(seed="")
 
 
 def choose_seed(context: Context) -> Context:
-    """Record the seed and its snapshot.  A survivor's snapshot is also uploaded as a backup."""
+    """Record the seed and its snapshot.  A snapshot of its own data is also queued as a backup."""
     event = event_of(context, SeedChosen)
     context = _record_change_log_result(context, event.candidate)
     model = context.model
     best = event.candidate
     snapshot = event.candidate.snapshot
     assert snapshot is not None
+    has_uncommitted_writes = snapshot.committed < snapshot.revision
     chosen = SeedSnapshot(
         sha256=snapshot.sha256,
         revision=snapshot.revision,
         commit_index=best.position.commit_index,
         last_index=best.position.last_index,
         last_term=best.position.last_term,
-        tail=snapshot.tail if snapshot.committed < snapshot.revision else None,
+        tail=snapshot.tail if has_uncommitted_writes else None,
         bump=revision_bump(model, snapshot.revision, _current_reseed(context).generation),
     )
     report = report_of(model, best.member)
+    uses_own_data = _current_reseed(context).point is None
     # A backup must have only committed writes, as the change log may continue it.
-    if _current_reseed(context).point is None and chosen.tail is None:
-        context = queue_survivor_backup(
-            context, best.member, snapshot, report.term if report else 0
-        )
+    if uses_own_data and chosen.tail is None:
+        term = report.term if report else 0
+        context = queue_survivor_backup(context, best.member, snapshot, term)
     context = context.update_reseed(seed=best.member.name, proven=event.proven, chosen=chosen)
     return _reset_write_probe(context)
 
 
 def _record_change_log_result(context: Context, best: Candidate) -> Context:
-    """Save what the change log adds to the seed, and what it cannot add."""
+    """Save, for the operator, which revisions the change log recovered, and why any are missing."""
     model = context.model
     reseed = _current_reseed(context)
     assert best.snapshot is not None
     if reseed.cluster_was_serving:
-        return context
-    if reseed.point is None:
+        return context  # a rollback does not recover newer writes
+    uses_own_data = reseed.point is None
+    if uses_own_data:
         context = context.update_reseed(survivor_revision=_revision_before_extension(model, best))
     highest = max(model.record.highest_revision, change_log.last_revision(model))
     fault = change_log.fault(model, best.member)
@@ -358,15 +370,16 @@ def discard_failed_seed(context: Context) -> Context:
     reseed = _current_reseed(context)
     why = event_of(context, SeedFailed).why
     failure = {reseed.seed: why}
-    if reseed.member and reseed.survivor_revision:
+    used_change_log = bool(reseed.survivor_revision)
+    if reseed.member and used_change_log:
         # The operator chose this member, so no other one will be tried.  Blame the change log
         # instead, because the member's own snapshot may still work.
         failure = {
             change_log.NOT_EXTENDED: f"produced a seed member that failed: {reseed.seed} {why}"
         }
     if reseed.restarted and reseed.seed in readdressed_names(context.model):
-        # This task would run the old cluster's etcd at the new address.  The next one only holds
-        # the data.
+        # The seed's task was relaunched at a new address, where it would now run the old cluster's
+        # etcd.  List it as `disobedient`, so that it is killed.  Its next task only holds the data.
         context = context.update_reseed(disobedient=(*reseed.disobedient, reseed.seed))
     context = _start_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
@@ -399,12 +412,18 @@ def release_members(context: Context) -> Context:
 
 
 def remember_restarts(context: Context) -> Context:
-    """Remember that the held members are restarted, so that the next attempt does not repeat it."""
+    """Remember that the stopped members are being restarted, in the hope that they form a quorum.
+
+    If they do not, the next attempt reseeds instead of restarting them again.
+    """
     return _mark_restarted(context, held_names(context.model))
 
 
 def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
-    """Add the members to `Model.restarted_intact`, with the time that they may need to load."""
+    """Remember that these members' etcd was restarted during the current loss of quorum.
+
+    Each entry holds the seconds that the member may need to load its data.  Existing ones are kept.
+    """
     load_seconds = dict.fromkeys(names, copy_seconds(context.model))
     return context.update(restarted_intact={**load_seconds, **context.model.restarted_intact})
 
@@ -419,7 +438,7 @@ def count_failure(context: Context) -> Context:
 
 
 def stop_awaiting_release(context: Context) -> Context:
-    """Stop waiting for the members that have not confirmed their release."""
+    """Stop waiting for the executors that have not confirmed that etcd may run again."""
     names = event_of(context, ReleaseUnconfirmed).members
     return context.update_reseed(disobedient=(*_current_reseed(context).disobedient, *names))
 

@@ -48,7 +48,10 @@ def _best_candidate(model: Model) -> Candidate | None:
 
 
 def is_reading_newer_copy(model: Model) -> bool:
-    """Return whether a copy that is known to be newer is being read, and has not failed yet."""
+    """Return whether a backup or change log that is newer than the members' data is being read.
+
+    A repeated read after a failure does not count.
+    """
     search = change_log.last_search(model)
     if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
         return change_log.last_revision(model) > search.continuation.last
@@ -105,7 +108,9 @@ def handle_changes_found(context: Context) -> Context:
     """
     event = event_of(context, e.ChangesFound)
     model = context.model
-    if event.found.stored and change_log.failed_search(model) is not None:
+    read_from_backup_target = event.found.stored
+    if read_from_backup_target and change_log.failed_search(model) is not None:
+        # The last attempt could not read the log.  Now it is readable, so forget that failure.
         return context.update(log_search=None)
     best = _best_candidate(model)
     record = model.record
@@ -146,10 +151,8 @@ def handle_changes_published(context: Context) -> Context:
     event = event_of(context, e.ChangesPublished)
     model = context.model
     search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
-    if search is None or (search.continuation.after, search.continuation.last) != (
-        event.after,
-        event.last,
-    ):
+    published_range = (event.after, event.last)
+    if search is None or (search.continuation.after, search.continuation.last) != published_range:
         return context.emit(c.UnpublishSnapshot())
     return context.update(restore_view=evolve(model.restore_view, url=event.url))
 
@@ -197,7 +200,7 @@ def _request_backup_check(context: Context, source: Source) -> Context:
         return context
     check = c.CheckBackup(
         source=source,
-        origin="",
+        origin="",  # accept a backup of any framework ID
         expected=source.name,
         suspect_logs=model.record.suspect_logs,
         refused=change_log.damaged_segments(model),
@@ -214,22 +217,20 @@ def awaits_check_of(model: Model, source: Source) -> bool:
 
 
 def handle_newer_backup_unreadable(context: Context, source: Source, reason: str) -> Context:
-    """Remember why a backup that is known to be newer than every survivor could not be read."""
+    """Remember why a backup could not be read, if it is newer than the surviving members' data."""
     model = context.model
     best = _best_candidate(model)
     backup = _backup_newer_than_survivors(model)
     unread = model.unread_backup
     if unread is not None and unread.source == source:
         return context.update(unread_backup=evolve(unread, failure=reason))
-    if (
-        best is None
-        or best.snapshot is None
-        or backup is None
-        or source != _source_for(model, backup)
-    ):
+    if best is None or best.snapshot is None or backup is None:
         return context
-    if not (revision := revision_beyond(model, backup, best.snapshot)):
-        return context
+    if source != _source_for(model, backup):
+        return context  # the reseed no longer waits for this backup
+    revision = revision_beyond(model, backup, best.snapshot)
+    if not revision:
+        return context  # the backup has no revision that the member's snapshot lacks
     unread = UnreadBackup(
         source=source,
         revision=revision,
@@ -246,8 +247,11 @@ def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Con
     point = event.point
     assert best is not None
     assert best.snapshot is not None
-    too_short = point.revision < max(best.snapshot.committed, best.own_revision + 1)
-    if event.source.at is not None and too_short:
+    # To help, it must be newer than the member's own data, and no older than the member's snapshot
+    # with what the change log has already added to that.
+    min_useful_revision = max(best.snapshot.committed, best.own_revision + 1)
+    uses_change_log = event.source.at is not None
+    if uses_change_log and point.revision < min_useful_revision:
         why = f"reaches only revision {point.revision}"
         return decide(RESEED, context, CandidateFailed(member=change_log.NOT_RESTORED, why=why))
     return decide(RESEED, context, BackupPreferred(point=point))
@@ -271,6 +275,7 @@ def drop_unpublishable_backup(context: Context) -> Context:
     same snapshot then cannot be built again.
     """
     reseed = context.model.record.reseed
+    # `survivor_revision` is set only if the change log was applied.
     if reseed is None or not reseed.survivor_revision:
         return context
     return decide(RESEED, context, BackupDropped())

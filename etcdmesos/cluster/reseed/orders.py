@@ -31,7 +31,8 @@ def send_executor_commands(context: Context) -> Context:
     """Send each reachable member its command, if that is new or due to be repeated."""
     view = context.model.reseed_view
     reachable_tasks = {m.tasks[-1].id for m in reachable_members(context.model)}
-    if not reachable_tasks >= view.sent_commands.keys():
+    unreachable_recipients = view.sent_commands.keys() - reachable_tasks
+    if unreachable_recipients:
         # Forget the commands to unreachable members, so that their timeouts restart on return.
         sent = {
             task_id: entry
@@ -51,12 +52,13 @@ def _send_if_due(context: Context, member: Member, command: Order) -> Context:
     view = context.model.reseed_view
     task_id = member.tasks[-1].id
     previous = view.sent_commands.get(task_id)
-    if previous is not None and previous.command == command and context.now < previous.retry_at:
-        return context.wake_by(previous.retry_at)
-    first_sent_at = (
-        previous.since if previous is not None and previous.command == command else context.now
-    )
-    resend_at = context.now + context.model.settings.order_again
+    first_sent_at = context.now
+    if previous is not None and previous.command == command:
+        if context.now < previous.retry_at:
+            return context.wake_by(previous.retry_at)
+        first_sent_at = previous.since
+    resend_interval = context.model.settings.order_again
+    resend_at = context.now + resend_interval
     sent = {
         **view.sent_commands,
         task_id: SentCommand(command=command, since=first_sent_at, retry_at=resend_at),
@@ -94,6 +96,7 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
         if reseed.chosen is None or seed_started(model, member):
             return None
         return gate.seed_order(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
+    # Every other member must stop its etcd and keep its data.
     return None if reports_state(model, member, *STOPPED) else gate.hold_order(model, member, now)
 
 

@@ -30,19 +30,23 @@ def track_quorum_loss(context: Context) -> Context:
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
     # Also track since when any member, and since when a majority, has been reachable.
-    since = now if loss.reachable_since is None else loss.reachable_since
-    reached_since = since if reachable_members(model) else None
-    since = now if loss.majority_reachable_since is None else loss.majority_reachable_since
-    majority_since = since if majority_reachable(model) else None
+    reachable_since = None
+    if reachable_members(model):
+        reachable_since = now if loss.reachable_since is None else loss.reachable_since
+    majority_since = None
+    if majority_reachable(model):
+        previous = loss.majority_reachable_since
+        majority_since = now if previous is None else previous
     loss = evolve(
-        loss, seen_at=now, reachable_since=reached_since, majority_reachable_since=majority_since
+        loss, seen_at=now, reachable_since=reachable_since, majority_reachable_since=majority_since
     )
     context = context.update(quorum_watch=loss)
+    # Check again soon enough that the interval does not count as a gap in observation.
     return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
 
 
 def clear_quorum_loss(context: Context) -> Context:
-    """Clear the loss of quorum from the record."""
+    """Forget the loss of quorum, and the failed attempts to recover from it."""
     record = context.model.record
     if not record.quorum_lost_at and not record.reseed_failures:
         return context

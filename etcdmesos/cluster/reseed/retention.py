@@ -19,15 +19,13 @@ from etcdmesos.protocol.orders import ExecutorState
 def plan_reseed_cleanup(context: Context) -> Context:
     """Periodically ask the executors which files of reseeds they keep, or to delete old ones."""
     model = context.model
-    if (
-        not _reseed_was_attempted(model.record)
-        or model.record.reseed is not None
-        or model.quorum_watch
-    ):
+    recovering = model.record.reseed is not None or model.quorum_watch is not None
+    if not _reseed_was_attempted(model.record) or recovering:
         return context
     if context.now < model.check_kept_data_at:
         return context.wake_by(model.check_kept_data_at)
-    next_at = context.now + model.settings.ask_kept_again
+    check_interval = model.settings.ask_kept_again
+    next_at = context.now + check_interval
     messages = [_cleanup_message(model, member, context.now) for member in reachable_members(model)]
     return (
         context.update(check_kept_data_at=next_at)
@@ -42,14 +40,14 @@ def _reseed_was_attempted(record: Record) -> bool:
 
 
 def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | None:
-    """Return the message that makes the executor delete old files or only report, or None."""
+    """Return the message that makes the executor delete or list files of old reseeds, or None."""
     report = last_report(model, member)
-    oldest_kept = oldest_to_keep(report.kept) if report is not None else 0
-    command = (
-        gate.discard_order(model, DeleteSetAside(member, oldest_kept), now) if oldest_kept else None
-    )
-    # With generation 0 nothing is deleted, but the executor reports.  The command also tells a seed
-    # that it has become the cluster.  Until then, it keeps all that it needs to undo the seeding.
+    command = None
+    if report is not None and (oldest_generation := oldest_to_keep(report.kept)):
+        command = gate.discard_order(model, DeleteSetAside(member, before=oldest_generation), now)
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
-        command = gate.discard_order(model, DeleteSetAside(member, 0), now)
+        # With generation 0 nothing is deleted, but the executor reports its files.  The command
+        # also tells a seed that it has become the cluster.  Until then, the seed keeps all that it
+        # needs to undo the seeding.
+        command = gate.discard_order(model, DeleteSetAside(member, before=0), now)
     return None if command is None else executor_message(member, command)

@@ -47,7 +47,8 @@ def check_seed(
         and seed_verification_blocker(model, seed) is None
     ):
         return None
-    why = _failure_reason(model, seed, timeout if now >= since + timeout else None)
+    expired_timeout = timeout if now >= since + timeout else None
+    why = _failure_reason(model, seed, expired_timeout)
     if not why:
         return NotYet(since + timeout)
     verdict = gate.permit(model, DiscardSeed(seed, since), now)
@@ -67,6 +68,7 @@ def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -
         return f"could not run as the seed member: {model.tasks[seed.tasks[-1].id].cause}"
     health = model.member_view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:
+        # The relaunched seed reports the old cluster's ID, so it still runs on its old data.
         return "exited before it had restored the snapshot"
     if expired_timeout is None:
         return ""
@@ -84,7 +86,8 @@ def seed_verification_blocker(model: Model, seed: Member) -> Reason | None:
         return Reason(Code.SEED_NOT_LEADING)
     if listing is None or listing.cluster_id != health.cluster_id:
         return Reason(Code.SEED_LIST_UNKNOWN)
-    if [(entry.id, entry.learner) for entry in listing.members] != [(health.member_id, False)]:
+    listed_ids = [entry.id for entry in listing.members]
+    if listed_ids != [health.member_id] or listing.members[0].learner:
         return Reason(Code.SEED_LISTS_OTHERS)
     seed_committed = progress.committed_via == seed.name and progress.committed_at is not None
     if not seed_committed or progress.failing_since is not None:
@@ -103,8 +106,9 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
     if health is None or view.failing_since is not None:
         return None
     if health.cluster_id == model.record.cluster_id:
-        return None
+        return None  # that is the old cluster
     if report is None:
+        # A relaunched seed has a new executor, which may not have reported.
         return health if seed_restarted(model.record) else None
     return health if report.cluster_id in ("", health.cluster_id) else None
 

@@ -168,10 +168,13 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
     if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.AllMembersExited()
-    if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
+    still_preparing = reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING)
+    if still_preparing:
+        # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
         if not reseed.cluster_was_serving and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
-        # The operator's request cannot have covered data that turned up afterwards.
+        # A returning majority ends an automatic reseed.  It ends one that the operator requested
+        # only if lost data has turned up since, because the operator could not know about that.
         data_returned = model.member_returned_at >= model.reseed_view.since
         if (data_returned or not reseed.by_operator) and _majority_returned(model):
             return d.QuorumReturned(why="enough members have returned to form a quorum")
@@ -212,6 +215,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     timeout = _confirmation_timeout(context.model)
     reachable = reachable_members(model)
     running = not_held(model)
+    # The `disobedient` members have already timed out, and are being killed.
     unconfirmed = [m for m in running if m.name not in reseed.disobedient]
     if not all(command_timed_out(context, member, timeout) for member in unconfirmed):
         return NotYet()  # `send_executor_commands` sets the timer
@@ -227,11 +231,14 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     if outcome.until is None and is_reading_newer_copy(model):
         return NotYet()  # a download has its own timeout
     if outcome.until is None and any(is_looking(model, member) for member in model.record.members):
-        return NotYet()  # the agent stops a task that does not start
+        # A task was launched to search for missing data.  This needs no timeout, because the agent
+        # stops a task that does not start.
+        return NotYet()
     # A rollback has taken a working cluster out of service, so it does not wait any longer.
     extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
     deadline = outcome.until or _stage_deadline(model, timeout + extra_wait)
-    # Waiting does not help with these.  The next attempt tries the newer copy again.
+    # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
+    # next attempt tries it again.
     abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
     if context.now < deadline and outcome.reason.code not in abandon_at_once:
         return NotYet(deadline, outcome.reason)
@@ -250,18 +257,15 @@ def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wai
         return d.MajorityIntact(why=str(stop_verdict.reason)) if intact else stop_verdict
     if not reachable_members(model):
         return Wait(stop_verdict.reason or Reason(Code.NO_SECOND_CLUSTER))
-    proven = not stop_verdict.unproven
+    proven = not stop_verdict.unproven  # whether it is certain that the old cluster cannot serve
     if reseed.undo_pending:
         return undo.choose_undo_source(model, reseed, proven=proven)
     best = next(iter(candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
-        only_corrupt = Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)
-        return d.Abandoned(
-            why=str(only_corrupt)
-            if corrupt and not reseed.failures
-            else _no_candidate_reason(reseed)
-        )
+        if corrupt and not reseed.failures:
+            return d.Abandoned(why=str(Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)))
+        return d.Abandoned(why=_no_candidate_reason(reseed))
     if all(candidate.learner for candidate in candidates(model)) and not reseed.by_operator:
         return d.Abandoned(why=str(only_learners_reason([best.member])))
     if best.snapshot is not None:
@@ -287,9 +291,9 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
     member = context.model.record.member(reseed.seed)
     timeout = copy_timeout(model)
-    command_type = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
+    uses_own_data = reseed.point is None
+    command_type = orders.MeasureCopy if uses_own_data else orders.FetchBackup
     deadline = _stage_deadline(model, timeout)
-    why = ""
     if member is None or model.has_exited(member):
         why = "exited while its data was being copied"
     elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
@@ -297,24 +301,25 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     elif reports_state(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
     elif error := command_failure(report_of(model, member), command_type):
-        why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {error}"
+        why = f"could not be copied: {error}" if uses_own_data else f"has no backup: {error}"
     elif context.now < deadline:
         return NotYet(deadline)
-    why = why or f"had no snapshot after {timeout:g} s"
+    else:
+        why = f"had no snapshot after {timeout:g} s"
     if member is not None and _was_last_chance_for_change_log(model, reseed, member):
         return d.BackupDropped(why=f"did not reach {member.name}, which {why}")
     return d.CandidateFailed(member=reseed.seed, why=why)
 
 
 def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
-    """Return whether only `member` could fetch the backup that replaces a failed extension.
+    """Return whether the fetch by `member` was the last way to recover the change log's writes.
 
-    The backup is then dropped instead of the member, so that the operator can still accept the
-    member's own snapshot.
+    If adding them to a member's snapshot fails, they are applied to a backup, which a candidate
+    fetches.  If the only candidate fails at that too, the backup is dropped instead of the member,
+    so that the operator can still accept the member's own snapshot.
     """
-    replaces_extension = change_log.NOT_EXTENDED in reseed.failures and bool(
-        reseed.survivor_revision
-    )
+    backup_uses_change_log = bool(reseed.survivor_revision)
+    replaces_extension = change_log.NOT_EXTENDED in reseed.failures and backup_uses_change_log
     candidate_members = [candidate.member for candidate in candidates(model)]
     only_candidate = candidate_members == [member] and member in reachable_members(model)
     return (
@@ -323,7 +328,7 @@ def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member
 
 
 def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until the candidate has extended its snapshot, or has failed to.
+    """Wait until the candidate has added the change log to its snapshot, or has failed to.
 
     After a failover, the new scheduler lets the candidate finish, and then searches the change log
     itself.
@@ -335,12 +340,12 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
             member=reseed.seed, why="exited while its snapshot was being extended"
         )
     if member not in reachable_members(model):
-        return d.Extended()
+        return d.Extended()  # leave this stage, and compare the remaining candidates
     search = change_log.search_for(model, member)
     report = report_of(model, member)
     idle = reports_state(model, member, ExecutorState.HELD)
     deadline = _stage_deadline(model, copy_timeout(model))
-    if search is None:
+    if search is None:  # an earlier scheduler began this stage
         return d.Extended() if idle or context.now >= deadline else NotYet(deadline)
     if (
         report is not None
@@ -359,7 +364,8 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def _has_snapshot(model: Model, member: Member) -> bool:
-    return any(one.member == member and one.snapshot for one in candidates(model))
+    """Return whether `member` is a seed candidate with a snapshot to start the new cluster from."""
+    return any(candidate.member == member and candidate.snapshot for candidate in candidates(model))
 
 
 def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
@@ -404,7 +410,7 @@ def watch_quorum(context: Context) -> Context:
     """Track a loss of quorum, and begin a reseed when the gate allows it."""
     context = track_quorum_loss(_finish_if_released(context))
     if context.model.reseed_view.stage is not None:
-        context = context.update(reseed_view=ReseedView())
+        context = context.update(reseed_view=ReseedView())  # forget the last attempt's timers
     model = context.model
     if model.quorum_watch is None or reseed_pending(model):
         return context
@@ -424,5 +430,5 @@ def begin_reseed(
 
 
 def seed_exited_or_timed_out(model: Model, seed: Member, now: float) -> bool:
-    """Return whether the seed has exited or timed out, so that only the gate still keeps it."""
+    """Return whether the seed has exited or timed out.  It is discarded if the gate allows it."""
     return model.has_exited(seed) or now >= _stage_deadline(model, seed_timeout(model))

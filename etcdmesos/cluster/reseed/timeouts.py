@@ -27,7 +27,8 @@ def _extra_seconds_for_size(model: Model) -> float:
     """Return the extra seconds to allow for the size of the backup or the database."""
     reseed = model.record.reseed
     if reseed is not None and reseed.backup_to_fetch is not None:
-        return reseed.backup_to_fetch.size / model.settings.restore.slowest
+        min_bytes_per_second = model.settings.restore.slowest
+        return reseed.backup_to_fetch.size / min_bytes_per_second
     reports = [report_of(model, member) for member in model.record.members]
     snapshot_sizes = [report.snapshot.size for report in reports if report and report.snapshot]
     return max(copy_seconds(model), max(snapshot_sizes, default=0) // COPY_BYTES_PER_SECOND)

@@ -30,7 +30,10 @@ from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
 
 def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
-    """Choose the member that provides the undo, once all reachable members are held."""
+    """Choose the stopped member whose data becomes the backup that can undo a rollback.
+
+    The earlier undo backup (`reseed.before`) may lack the writes made just before etcd was stopped.
+    """
     held = candidates(model)
     if model.settings.backups is None:
         return d.Abandoned(why="this scheduler has no -backup-url for the undo backup")
@@ -44,12 +47,13 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
             and _copy_failure_key(candidate.member.name) not in reseed.failures
         ):
             return d.CopyNeeded(member=candidate.member.name, proven=proven)
-    # Another attempt would fail too, and damaged data may be the reason for this rollback.
+    # Every member's data is corrupt or cannot be copied.  Continue with the earlier undo backup:
+    # another attempt would fail too, and the damaged data may be the reason for this rollback.
     return d.UndoSaved(backup=reseed.before, warning=_missing_writes_warning(model, reseed.before))
 
 
 def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until the target has the chosen member's data, or rule that member out."""
+    """Wait until the chosen member's data is saved as the undo backup, or rule that member out."""
     model = context.model
     member = model.record.member(reseed.seed)
     if member is None or member not in reachable_members(model):
@@ -58,18 +62,14 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
     timeout = copy_timeout(model)
     if source is not None and source.snapshot is not None:
         if backup := _backup_containing(model, reseed, source.snapshot):
-            warning = (
-                ""
-                if _has_every_write(model, reseed, source)
-                else _missing_writes_warning(model, backup)
-            )
-            return d.UndoSaved(backup=backup, warning=warning)
+            if _has_every_write(model, reseed, source):
+                return d.UndoSaved(backup=backup)
+            return d.UndoSaved(backup=backup, warning=_missing_writes_warning(model, backup))
         if model.settings.backups is not None:
-            timeout += 2 * model.settings.backups.timeout_for_size(
-                source.snapshot.size
-            )  # upload and verify
+            transfer_timeout = model.settings.backups.timeout_for_size(source.snapshot.size)
+            timeout += 2 * transfer_timeout  # upload and verify
     elif failure := command_failure(report_of(model, member), MeasureCopy):
-        # The member can still become the seed.
+        # Rule out only the member's data.  The member can still restore the backup as the seed.
         return d.CandidateFailed(
             member=_copy_failure_key(member.name), why=f"cannot be copied: {failure}"
         )
@@ -81,7 +81,7 @@ def decide_while_saving(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def plan_upload(context: Context, reseed: Reseed) -> Context:
-    """Start the upload once the chosen member has its snapshot."""
+    """Upload the chosen member's snapshot as the rollback's undo backup, once it is ready."""
     member = context.model.record.member(reseed.seed)
     source = candidate_of(context.model, member) if member is not None else None
     if source is None or source.snapshot is None:
@@ -93,7 +93,10 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
 
 
 def _log_is_committed(model: Model, source: Candidate) -> bool:
-    """Return whether a quorum stored the last entry of `source` in that entry's own term."""
+    """Return whether the whole raft log of `source` is known to be committed.
+
+    By raft's rule, that is so if a quorum stored its last entry during that entry's own term.
+    """
     log_end = source.position
     holders = {
         member.name
@@ -111,12 +114,15 @@ def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
     """Return whether the log of `source` is known to have every acknowledged write."""
     members = model.record.members
     held = candidates(model)
-    skipped = any(
+    some_member_was_skipped = any(
         member.corrupt or _copy_failure_key(member.name) in reseed.failures for member in members
     )
+    # Without a commit index, it is unknown how far the member's log reaches.
     readable = [candidate for candidate in held if candidate.position.commit_index]
-    if not skipped and readable == held:
-        return True  # it was the best when it was chosen, even if others have been lost since
+    if not some_member_was_skipped and readable == held:
+        return True  # `source` was the best when it was chosen, even if others have been lost since
+    # A quorum stored each acknowledged write.  So `source` has them all if every quorum includes a
+    # member whose log is not ahead of it.
     not_ahead = (other for other in readable if not other.position.ahead_of(source.position))
     return _overlaps_every_quorum(model, not_ahead)
 
@@ -129,7 +135,11 @@ def _missing_writes_warning(model: Model, backup: str) -> str:
 
 
 def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) -> str:
-    """Return the backup that restores all of `snapshot` with `-at=end`, or "" if there is none."""
+    """Return the name of a backup that has all writes in `snapshot`, or "" if there is none yet.
+
+    That is the earlier undo backup if its change log reaches far enough for a restore with
+    `-at=end`.  Otherwise it is the upload of `snapshot` itself.
+    """
     backups = copies.installation(model).by_name
     undo_backup = backups.get(reseed.before)
     # Without a change log, equal revisions prove too little: a change of users has no revision.
@@ -147,7 +157,8 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
 def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:
     """Return whether each acknowledged write is in the log of at least one of these members."""
     names = frozenset(candidate.member.name for candidate in held)
-    return quorum_impossible(configurations(model.record), frozenset(), names)
+    # If no quorum can form without these members, every quorum included one of them.
+    return quorum_impossible(configurations(model.record), dead=frozenset(), held=names)
 
 
 def _copy_failure_key(member: str) -> str:

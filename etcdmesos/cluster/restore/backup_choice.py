@@ -19,7 +19,8 @@ def accept_backup(context: Context, restore: Restore, point: RestorePoint) -> Co
 def reject_backup(context: Context, damage: e.BackupDamaged) -> Context:
     """Decide what follows when the backup or a segment is permanently damaged, or none exists."""
     why = describe_damage(damage)
-    if not damage.name:
+    no_backup_exists = not damage.name
+    if no_backup_exists:
         return decide(RESTORE, context, d.BackupMissing(why=why))
     refused = d.BackupRefused(name=damage.name, reason=damage.reason, why=why)
     return decide(RESTORE, context, refused)

@@ -29,6 +29,7 @@ def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
     assert view.latest is not None
     assert restore.point is not None
     history = (*record.restores, _history_entry(context, restore, seed))[-MAX_RECOVERY_HISTORY:]
+    # Remember the former members whose data is kept, as it may have writes that the backup lacks.
     context = with_leftovers(
         context, *leftovers_after_restore(context.model, restore.point, context.now)
     )
@@ -65,17 +66,19 @@ def _history_entry(context: Context, restore: Restore, seed: Member) -> Complete
         member=seed.name,
         past=describe_data_locations(record.lost_members),
         former=_former_cluster_state(context.model, point),
+        # The operator must acknowledge that an automatic restore may have lost writes.
         unacknowledged=record.served and not restore.by_operator,
     )
 
 
 def _former_cluster_state(model: Model, point: RestorePoint) -> str:
-    """Return CLOSED or NOT_CLOSED for the cluster that the backup was taken from.
+    """Return whether the backup's cluster was CLOSED to writes, or NOT_CLOSED and may have more.
 
     The result is "" if that cluster was this scheduler's own, or if it is not known to be closed
     and the change log is off.
     """
-    if model.record.served:
+    replaces_own_cluster = model.record.served
+    if replaces_own_cluster:
         return ""
     if point.closed:
         return CLOSED

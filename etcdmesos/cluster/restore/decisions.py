@@ -145,7 +145,7 @@ def record_restore(context: Context) -> Context:
     """Add the restore to the record, and move the current members to `Record.lost_members`."""
     begun = event_of(context, Begun)
     if context.model.record.reseed is not None:
-        context = decide(RESEED, context, ClusterRestored())
+        context = decide(RESEED, context, ClusterRestored())  # the restore supersedes the reseed
     model = context.model
     restore = Restore(
         source=begun.source,
@@ -181,7 +181,7 @@ def _members_with_task_exits(model: Model) -> tuple[Member, ...]:
 
 
 def choose_backup(context: Context) -> Context:
-    """Record the backup to restore."""
+    """Record the backup to restore, and by how much the restore must raise its revision."""
     point = event_of(context, BackupChosen).point
     model = context.model
     bump = revision_bump(model, point.revision, model.record.next_generation)
@@ -201,17 +201,18 @@ def revert_restore(context: Context) -> Context:
     context = context.update_record(
         restore=None, members=context.model.record.lost_members, lost_members=()
     )
+    # Mesos was not asked about these members' tasks during the restore, so use their saved exits.
     tasks = {**saved_final_statuses(context.model.record), **context.model.tasks}
     return context.update(tasks=tasks, restore_view=RestoreView())
 
 
 def defer_restore(context: Context) -> Context:
-    """Save the restore, so that it begins again after a search for the missing data."""
+    """Set the restore aside, so that it begins again after a search for the lost members' data."""
     return context.update_record(deferred_restore=_current_restore(context))
 
 
 def launch_member(context: Context) -> Context:
-    """Launch one member without data, in a new generation."""
+    """Launch the member that will restore the backup, without data and in a new generation."""
     places = event_of(context, PlacementFound).places
     model = context.model
     generation = model.record.next_generation

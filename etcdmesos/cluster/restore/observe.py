@@ -72,8 +72,8 @@ def handle_backup_damaged(context: Context) -> Context:
 def handle_snapshot_published(context: Context) -> Context:
     """Remember the snapshot's download URL, or revoke it if no member needs that snapshot now.
 
-    A snapshot that is made from a data directory differs each time, so the restore point in the
-    record is updated too.
+    If the source is a data directory, each publication makes a new snapshot with another hash.  The
+    record's description of the snapshot is then updated, as the member verifies its download by it.
     """
     event = event_of(context, e.SnapshotPublished)
     point = _point_to_fetch(context)
@@ -104,21 +104,23 @@ def handle_restore_command_failure(context: Context, command: c.Command) -> Cont
     """Handle the failure of a command to check or publish a backup."""
     reason = getattr(context.event, "reason", "")
     error_type = getattr(context.event, "error_type", Exception)
-    choosing = _restore_in_stage(context, RestoreStage.CHOOSING)
+    restore = _restore_in_stage(context, RestoreStage.CHOOSING)
     if isinstance(command, c.CheckBackup) and _rollback_awaits_check(context, command.source):
         return rollback.abandon_rollback(context, f"the backup could not be checked: {reason}")
-    if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
-        if choosing.by_operator and issubclass(error_type, NoKey):
-            # The operator waits for an answer.  No backup is refused, so no older one is tried.
+    if isinstance(command, c.CheckBackup) and restore and restore.source == command.source:
+        # An operator waits for an answer, so report a missing key or backup at once instead of
+        # retrying.  The backup is not marked as damaged, so no older one is tried.
+        if restore.by_operator and issubclass(error_type, NoKey):
             return decide(RESTORE, context, d.BackupMissing(why=reason))
-        if choosing.by_operator and issubclass(error_type, MissingBackup):
+        if restore.by_operator and issubclass(error_type, MissingBackup):
             why = str(Reason(Code.BACKUPS_MISSING, said=reason))
             return decide(RESTORE, context, d.BackupMissing(why=why))
-        return handle_check_failure(context, choosing, reason)
+        return handle_check_failure(context, restore, reason)
     if isinstance(command, c.CheckBackup):
         return newer.handle_newer_backup_unreadable(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
-        delay = context.model.settings.restore.again_first
-        view = evolve(context.model.restore_view, retry_at=context.now + delay, failure=reason)
+        retry_delay = context.model.settings.restore.again_first
+        retry_at = context.now + retry_delay
+        view = evolve(context.model.restore_view, retry_at=retry_at, failure=reason)
         return newer.drop_unpublishable_backup(context.update(restore_view=view))
     return context

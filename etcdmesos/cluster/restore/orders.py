@@ -39,11 +39,10 @@ def send_executor_command(
         return context
     if context.now < view.send_command_at:
         return context.wake_by(view.send_command_at)
-    resend_at = context.now + context.model.settings.order_again
-    updated = context.update(restore_view=evolve(view, send_command_at=resend_at)).wake_by(
-        resend_at
-    )
-    return updated.emit(executor_message(member, command))
+    resend_interval = context.model.settings.order_again
+    resend_at = context.now + resend_interval
+    context = context.update(restore_view=evolve(view, send_command_at=resend_at))
+    return context.wake_by(resend_at).emit(executor_message(member, command))
 
 
 def _command_for(

@@ -38,11 +38,16 @@ def describe_damage(damage: BackupDamaged, *, living: bool = False) -> str:
     """
     source = damage.source
     problem = f"{damage.name} {damage.reason}".strip()
-    if not damage.sound_until:
-        return problem + (_OLDER_BACKUP_ADVICE if damage.name and source.own else "")
-    source_args = [] if source.own else [str(evolve(source, at=None))]
-    flags = [f"-at={damage.sound_until}", *(["-over-living"] if living else [])]
-    flags += ["-without-leased"] if source.without_leased else []
+    wants_latest = source.own
+    last_intact_revision = damage.sound_until  # set only if the damage is in the change log
+    if not last_intact_revision:
+        return problem + (_OLDER_BACKUP_ADVICE if damage.name and wants_latest else "")
+    source_args = [] if wants_latest else [str(evolve(source, at=None))]
+    flags = [f"-at={last_intact_revision}"]
+    if living:
+        flags.append("-over-living")
+    if source.without_leased:
+        flags.append("-without-leased")
     arguments = join([*source_args, *flags])
     return f"{problem}; to restore that moment, run: etcd-mesos-ctl restore {arguments}"
 
@@ -59,25 +64,31 @@ def parse_backup_source(model: Model, text: str) -> Source:
 
 
 def required_origin(model: Model, source: Source) -> str:
-    """Return the installation that the newest backup must come from, or "" if any will do.
+    """Return the framework that the newest backup must come from, or "" if any will do.
 
     A lost cluster must use its own backups, because other clusters of the same name may share the
     backup target.  A new cluster may use any.
     """
-    restores_own_backup = model.record.served and source.own
+    cluster_has_existed = model.record.served
+    restores_own_backup = cluster_has_existed and source.own
     return origin_of(model.record.framework_id) if restores_own_backup else ""
 
 
 def expected_backup(model: Model, source: Source) -> str:
-    """Return the backup that the target must list before `source` is looked up there, or ""."""
+    """Return the name of the newest backup known to exist if `source` is `latest`, or else "".
+
+    The lookup fails if the target lacks that backup.  Otherwise an incomplete listing could make an
+    older backup pass for the latest.
+    """
     return notes_of(model.record).newest_backup if source.own else ""
 
 
 def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
     """Return the backup that `source` names, according to the last listing of the backup target.
 
-    The result is None if the backup is stored elsewhere, or if the change logs of several
-    installations must be compared to find it.  Raises NoSuchBackup and DamagedBackup.
+    The result is None if the backup is stored elsewhere.  It is also None if several frameworks of
+    this name have left backups, as only their change logs show which is the newest.  `living` means
+    a restore over a running cluster.  Raises NoSuchBackup and DamagedBackup.
     """
     if source.path or source.folder:
         return None
@@ -92,10 +103,15 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         into_running_cluster=living,
     )
     repository = RepositoryView(catalogue)
-    origins = {line.origin for line in repository.timelines if line.may_belong_to(request.owner)}
-    if len(origins) > 1 and not (source.name or request.origin):
+    frameworks = {
+        timeline.origin
+        for timeline in repository.timelines
+        if timeline.may_belong_to(request.owner)
+    }
+    any_framework_will_do = not source.name and not request.origin
+    if len(frameworks) > 1 and any_framework_will_do:
         return None
-    return plan_restore(repository, request).base
+    return plan_restore(repository, request).base  # the backup that the restore starts from
 
 
 def source_blocker(model: Model, source: Source) -> Reason | None:
@@ -107,18 +123,19 @@ def source_blocker(model: Model, source: Source) -> Reason | None:
         backup = known_backup(model, source)
     except (NoSuchBackup, DamagedBackup):
         return None
+    # For a point in time, the snapshot is yet to be built from the backup and the change log.
     if backup is None or source.at is not None:
         return None
     return backup_blocker(model, backup.name, backup.size, backup.etcd_version)
 
 
 def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
-    """Return why the moment of `source` cannot be restored.
+    """Return why the point in time that `source` asks for cannot be restored.
 
     The result is None if it can be, or if only the backup target can tell.
     """
     moment = source.at
-    follower = model.follower
+    log_reader = model.follower
     windows = restorable_windows(model)
     if moment is None or not source.own or not windows or unlisted_logs(model):
         return None
@@ -127,22 +144,27 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     if catalogue and any(
         line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
     ):
-        return None  # the follower does not list the logs of earlier installations
-    # A cluster that responds may have newer revisions than the follower has seen.
-    tail = follower.tail
-    live = follower.situation.member is not None
-    runs = [run for runs in follower.logs.values() for run in runs]
+        return None  # earlier frameworks have logs too, which the log reader does not list
+    # A cluster that responds may have newer revisions than the log reader has seen.
+    cluster_responds = log_reader.situation.member is not None
+    tail = log_reader.tail
+    runs = [run for runs in log_reader.logs.values() for run in runs]
     if moment.revision:
         known = [highest_revision(model), tail.last if tail else 0, *(run.last for run in runs)]
-        possible = live or moment.revision <= max([*known, *(b.revision for b in backups(model))])
+        possible = cluster_responds or moment.revision <= max(
+            [*known, *(backup.revision for backup in backups(model))]
+        )
     else:
         # If a segment is missing between two runs, the restore adapter reports it.
         ends = [windows[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
-        end = max(*ends, model.unix_time(now)) + _CLOCK_SKEW_SECONDS if live else max(ends)
-        possible = not moment.time or min(w.since for w in windows) <= moment.time <= end
-    return (
-        None if possible else refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
-    )
+        end = max(ends)
+        if cluster_responds:
+            end = max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
+        wants_end_of_log = not moment.time
+        possible = wants_end_of_log or min(w.since for w in windows) <= moment.time <= end
+    if possible:
+        return None
+    return refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
 
 
 _CLOCK_SKEW_SECONDS = 5.0

@@ -61,7 +61,10 @@ def plan_rollback(context: Context) -> Context:
     request = model.pending_rollback()
     if request is None:
         return context
-    if model.quorum_watch is not None or now - request.seen_at > model.settings.watch_gap:
+    quorum_lost = model.quorum_watch is not None
+    # A request that has lain idle must not be carried out later, when nobody expects it.
+    was_interrupted = now - request.seen_at > model.settings.watch_gap
+    if quorum_lost or was_interrupted:
         return abandon_rollback(context, "more urgent work interrupted it")
     if external_blocker := external_members_blocker(model):
         return abandon_rollback(context, str(external_blocker))
@@ -72,7 +75,8 @@ def plan_rollback(context: Context) -> Context:
     blocker = gate.blocker(context.model, RestoreOverLiving(), now)
     if blocker is None:
         assert model.backups.last is not None
-        return stop_members(context, request.point, model.backups.last.name)
+        undo_backup = model.backups.last.name
+        return stop_members(context, request.point, undo_backup)
     if blocker.code is not Code.BACKING_UP_FIRST:
         # This blocker may last long.  Take a new undo backup afterwards, because that should have
         # all writes until the members are stopped.
@@ -121,8 +125,11 @@ def _request_undo_backup(context: Context, request: Rollback) -> Context:
     return context.update(rollback=request, backups=evolve(view, requested=True))
 
 
-def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
-    """Begin the reseed that stops all members and restores `point`; `before` is its undo."""
+def stop_members(context: Context, point: RestorePoint, undo_backup: str) -> Context:
+    """Begin the reseed that carries out a rollback: it stops all members and restores `point`.
+
+    `undo_backup` names the backup that was just taken, which can reverse the rollback.
+    """
     request = context.model.rollback
     moment = f" at {point.moment}" if point.moment is not None else ""
     begun = Begun(
@@ -130,7 +137,7 @@ def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
         unproven=False,
         by_operator=True,
         point=point,
-        before=before,
+        before=undo_backup,
         details=RestoreDetails.of(point, request.refused if request is not None else {}),
     )
     context = decide(RESEED, context.update(rollback=None), begun)
@@ -146,7 +153,8 @@ def handle_rollback_backup_checked(context: Context, point: RestorePoint) -> Con
     assert request is not None
     model = context.model
     blocker = backup_blocker(model, point.name, point.size, point.etcd_version)
-    if why := str(blocker or _current_members_blocker(model, point)):
+    why = str(blocker or _current_members_blocker(model, point))
+    if why:
         return abandon_rollback(context, why)
     return context.update(rollback=evolve(request, point=point))
 
@@ -158,6 +166,7 @@ def _current_members_blocker(model: Model, point: RestorePoint) -> str:
     to run a backup that new members could.
     """
     for member in model.record.members:
+        # Check the backup as if the flags had this member's version and quota.
         settings = evolve(
             model.settings,
             artifacts=evolve(model.settings.artifacts, etcd_version=member.etcd_version),

@@ -57,7 +57,8 @@ def plan_restore(context: Context) -> Context:
     if restore.stage in _STAGES_BEFORE_LAUNCH and restore_blocker(context.model):
         return context  # keep the restore, because another scheduler may be able to run it
     if restore.stage in _STAGES_BEFORE_LAUNCH and blocking_timelines(context.model):
-        # The target has answered late, and shows that -restore-from was used before.
+        # The list of backups has arrived late.  It shows that an earlier cluster was started with
+        # this -restore-from, and has newer backups.  Restoring again would lose its writes.
         context = decide(RESTORE, context, d.DataReturned())
         return context.update_record(starts_from=Origin.BACKUP).check_again()
     decision: Decision | NotYet
@@ -70,6 +71,7 @@ def plan_restore(context: Context) -> Context:
         return _send_stage_commands(context, restore)
     context = decide(RESTORE, context, decision)
     if isinstance(decision, d.MemberFailed) and all_tasks_dead_or_unreachable(context.model):
+        # There is no task to wait for, so end the attempt in the same step.
         context = decide(RESTORE, context, d.MemberGone(why=decision.why))
     return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 
@@ -89,7 +91,8 @@ def _data_returned(context: Context) -> bool:
     if restore is None or restore.by_operator or restore.stage not in _STAGES_BEFORE_LAUNCH:
         return False
     if model.record.served and model.stray_tasks():
-        return True  # the gate finds out what they hold
+        return True  # before the next restore, the gate finds out what data these tasks have
+    # Check whether a member could be restarted if the restore were reverted.
     model_without_restore = evolve(d.revert_restore(context).model, phase="lost")
     restart = next_restart(model_without_restore, context.now)
     return restart is not None and restart.member.name not in model.restarts
@@ -107,8 +110,8 @@ def _update_stage_timer(context: Context) -> Context:
     stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
     view = model.restore_view
     if view.stage != stage or now - view.seen_at > model.settings.watch_gap:
-        # Keep the pause before the next attempt.
         context = revoke_download_url(context)
+        # Keep `retry_at`, so that the next attempt still waits for its backoff.
         view = RestoreView(stage=stage, since=now, retry_at=view.retry_at)
     context = context.update(restore_view=evolve(view, seen_at=now))
     return context.wake_by(now + model.settings.watch_gap / 2)
@@ -128,37 +131,38 @@ def _decide_in_choosing(context: Context, _: Restore) -> Decision | NotYet:
 
 
 def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYet:
-    """Launch one member without data, as soon as there is room for it."""
+    """Launch the member that will restore the backup, as soon as an offer has room for it."""
     model = context.model
     now = context.now
-    # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
-    reconciled_at = (
-        model.mesos.subscribed_at + model.settings.reconcile_first if model.record.served else 0.0
-    )
-    launch_at = max(model.restore_view.retry_at, reconciled_at)
+    launch_at = model.restore_view.retry_at
+    if model.record.served:
+        # The lost cluster may still have a task that is newer than the record.  Mesos gives no sign
+        # when it has reported all tasks, so allow it some time after the subscription.
+        launch_at = max(launch_at, model.mesos.subscribed_at + model.settings.reconcile_first)
     if now < launch_at:
         return NotYet(launch_at)
     blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
-    places = () if blocker else places_for(model, usable_offers(model, now), 1, now)
-    return (
-        d.PlacementFound(places=places)
-        if places
-        else _decide_without_placement(model, restore, now)
-    )
+    if not blocker:
+        places = places_for(model, usable_offers(model, now), count=1, now=now)
+        if places:
+            return d.PlacementFound(places=places)
+    return _decide_without_placement(model, restore, now)
 
 
 def _decide_without_placement(model: Model, restore: Restore, now: float) -> Decision | NotYet:
-    """Wait for an offer, or return to the lost members if their volumes take up the room.
+    """Wait for an offer, or interrupt the restore if the lost members' volumes leave it no room.
 
     Those volumes may have data, so they are not destroyed before they have been searched again.
     """
     blocking = blocking_placement(model, now)
     if not any(member.name in blocking for member in model.record.lost_members):
         return NotYet()
-    # By then Mesos has offered again what was declined before.
-    full_at = max(model.restore_view.since, model.restore_view.retry_at) + 2 * model.settings.refuse
-    if now < full_at:
-        return NotYet(full_at)
+    # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
+    # offers, before concluding that no agent has room.
+    waiting_since = max(model.restore_view.since, model.restore_view.retry_at)
+    all_offers_seen_at = waiting_since + 2 * model.settings.refuse
+    if now < all_offers_seen_at:
+        return NotYet(all_offers_seen_at)
     if returned_data(model, now):
         return NotYet() if restore.by_operator else d.DataReturned()
     return d.DataSearchNeeded()
@@ -221,7 +225,8 @@ def _stage_timeout(model: Model, restore: Restore) -> float:
     """Return how many seconds the member may take to fetch the backup, or to restore it."""
     settings = model.settings.restore
     assert restore.point is not None
-    return settings.limit + restore.point.size / settings.slowest
+    min_bytes_per_second = settings.slowest
+    return settings.limit + restore.point.size / min_bytes_per_second
 
 
 def _stage_deadline(model: Model, restore: Restore) -> float:
@@ -257,7 +262,10 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
 
 
 def _remember_earlier_volumes(context: Context) -> Context:
-    """Remember whose volumes are offered, if this cluster's record could be rebuilt from them."""
+    """Remember the members from before the record was lost whose volumes are being offered.
+
+    The record could be rebuilt from those volumes, as an alternative to the restore.
+    """
     model = context.model
     view = context.model.restore_view
     resources = (resource for held in model.offers.values() for resource in held.offer.resources)

@@ -38,9 +38,12 @@ def restore_if_new(context: Context) -> Context:
         return context
     if not gate.allows(context.model, UseOriginFlag(), context.now):
         return context
-    why = "-restore-from is set" + (f", and {settings.meaning}" if settings.meaning else "")
+    why = "-restore-from is set"
+    if time_interpretation := settings.meaning:
+        why += f", and {time_interpretation}"
     context = begin_restore(context, settings.source, why, older=settings.older)
     if settings.refusal:
+        # This source may not be used for a new cluster.  Fail at once, and tell the operator why.
         return decide(RESTORE, context, d.BackupMissing(why=settings.refusal))
     return context
 
@@ -58,14 +61,18 @@ def restore_if_lost(context: Context) -> Context:
 
 
 def _resume_deferred(context: Context, restore: Restore) -> Context:
-    """Begin a deferred restore.  If it lacked room, release the volumes that are still empty."""
+    """Begin a restore that was deferred for another search for the lost members' data.
+
+    If their volumes left it no room, destroy those on which the search again found nothing.
+    """
     context = begin_restore(
         context, restore.source, restore.why, older=restore.older, by_operator=restore.by_operator
     )
-    if restore.stage is not RestoreStage.LAUNCHING:
+    was_waiting_for_room = restore.stage is RestoreStage.LAUNCHING
+    if not was_waiting_for_room:
         return context
     lost = context.model.record.lost_members
     empty = [m for m in lost if m.volume and just_missed(context.model, m, context.now)]
-    return retire_volumes(context, empty, disposable=True).update_record(
-        lost_members=tuple(evolve(m, volume=0.0, sandbox="") if m in empty else m for m in lost)
-    )
+    # A volume size of 0 and no sandbox path mean that the member has no data anywhere.
+    lost = tuple(evolve(m, volume=0.0, sandbox="") if m in empty else m for m in lost)
+    return retire_volumes(context, empty, disposable=True).update_record(lost_members=lost)

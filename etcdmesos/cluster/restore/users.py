@@ -10,14 +10,15 @@ from etcdmesos.cluster.queries.copies import backups, current_backups
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.users import Users
 
-_UNKNOWN_USERS = Users(0, None)
+_UNKNOWN_USERS = Users(revision=0, enabled=None)
 
 
 def current_users(model: Model) -> Users:
-    """Return etcd's users as last seen in the change log, or else in the newest backup with any."""
-    tail = model.follower.tail
-    users_in_backups = (backup.users for backup in current_backups(model))
-    return (tail.users if tail else None) or next(users_in_backups, None) or _UNKNOWN_USERS
+    """Return etcd's users as last seen in the change log, or else in the newest backup."""
+    log_tail = model.follower.tail
+    users_in_log = log_tail.users if log_tail else None
+    users_in_backups = (backup.users for backup in current_backups(model))  # newest first
+    return users_in_log or next(users_in_backups, None) or _UNKNOWN_USERS
 
 
 def users_warning(model: Model, source: Source, backup: Manifest | None) -> str:
@@ -26,7 +27,9 @@ def users_warning(model: Model, source: Source, backup: Manifest | None) -> str:
     `backup` is the backup that `source` names, if that is known.
     """
     candidates = [] if backup is None else [backup]
-    if source.at not in (None, END) and not (source.path or source.folder):
+    is_point_in_time = source.at not in (None, END)
+    stored_elsewhere = source.path or source.folder
+    if is_point_in_time and not stored_elsewhere:
         candidates = _backups_around_moment(model, source)
     restored = [_users_in(model, candidate) for candidate in candidates] or [_UNKNOWN_USERS]
     warnings = (access_warning(users, current_users(model)) for users in restored)

@@ -96,7 +96,10 @@ class Labels:
     def parse_member_or_leftover(
         cls, labels: Mapping[str, str], cluster_name: str, framework_id: str
     ) -> Self | None:
-        """Parse a task's labels like `parse`, but also accept the task of a leftover."""
+        """Parse labels like `parse`, but also those of a task that keeps a former member's data.
+
+        Such a task has the member's name in the label `LEFTOVER` instead of "member".
+        """
         as_member = {f"{PREFIX}member": labels.get(PREFIX + LEFTOVER, ""), **labels}
         return cls.parse(as_member, cluster_name, framework_id)
 

@@ -64,6 +64,7 @@ def new_member(
 
     The number must never have been used.  `launched_at` is a Unix time.
     """
+    # Reuse the fields of a new learner, although the first members start as voters.
     launched = advance_member(new_learner(place, number, generation, settings), "launched")
     voter = evolve(launched, role=Role.VOTER, initial_state="new")
     return with_task(voter, place, launched_at, launched_with)
@@ -78,6 +79,7 @@ def new_learner(place: Placement, number: int, generation: int, settings: Settin
         step=Step.ADDING,
         initial_state="existing",
         scheme="http" if settings.tls is None or settings.tls.optional else "https",
+        # With optional TLS, the member has a certificate although its scheme is http.
         certified=settings.tls is not None and settings.tls.optional,
         host=place.address,
         peer_port=place.peer_port,
@@ -89,7 +91,7 @@ def new_learner(place: Placement, number: int, generation: int, settings: Settin
         zone=place.zone,
         attributes=place.attributes,
         artifact=settings.artifacts.etcd_sha256,
-        volume=place.volume.amount if place.volume else 0.0,
+        volume=place.volume.amount if place.volume else 0.0,  # the size in MiB
     )
 
 
@@ -108,14 +110,16 @@ def with_task(
     number = task_number(member.tasks[-1].id) + 1 if member.tasks else 1
     task_id = f"{member.name}-{number}"
     new_hostname = {MACHINE: place.hostname} if place.hostname != member.hostname else {}
+    launch_config = {**(launched_with or {}), **_volume_role_entry(place), **new_hostname}
+    address_changed = bool(member.tasks) and place.address != member.host
     task = RecordedTask(
         id=task_id,
         purpose=Purpose.SERVER,
         agent_id=place.agent_id,
         executor_id=task_id,
         launched_at=launched_at,
-        given={**(launched_with or {}), **_volume_role_entry(place), **new_hostname},
-        new_address=place.address if member.tasks and place.address != member.host else "",
+        given=launch_config,
+        new_address=place.address if address_changed else "",
     )
     return evolve(member, tasks=(*(old for old in member.tasks if not old.ended), task))
 
@@ -125,12 +129,11 @@ def _volume_role_entry(place: Placement) -> dict[str, str]:
     if place.volume is None:
         return {}
     tags = place.volume.tags
-    reserved_role = tags.get("role", "*")
-    return {
-        ROLE: tags.get("allocation_info", {}).get("role", "")
-        if reserved_role == "*"
-        else reserved_role
-    }
+    role = tags.get("role", "*")
+    if role == "*":
+        # The disk is not reserved yet.  It will be, for the role that it was offered to.
+        role = tags.get("allocation_info", {}).get("role", "")
+    return {ROLE: role}
 
 
 def initial_cluster(members: Iterable[Member], listing: MemberList | None = None) -> str:
@@ -166,6 +169,8 @@ def server_task(
     # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
     seed = seed_of(record)
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
+    # With this, the executor does not start etcd until it is told to restore a snapshot.
+    waits_for_restore = only_holds_data if own_data else record.restore is not None
     member = evolve(member, host=member.address)
     spec = MemberSpec(
         name=member.name,
@@ -181,7 +186,7 @@ def server_task(
         quota_bytes=settings.quota_bytes,
         options=(*etcd_options(record, settings), *_metrics_options(member)),
         grace_seconds=settings.grace,
-        restores=only_holds_data if own_data else record.restore is not None,
+        restores=waits_for_restore,
         data_from=(member.sandbox or ".") if own_data else "",
         member_id=member.id if own_data else "",
         members_name=members_name(record.framework_name) if secure or member.certified else "",
@@ -256,6 +261,7 @@ def leftover_task(member: Member, place: Placement, record: Record, settings: Se
         member = evolve(member, scheme="http", certified=False)
     task = server_task(member, place, record, settings, own_data=True)
     single_member_cluster = f"{member.name}={member.peer_url}"
+    # With `restores`, the executor waits for a command instead of starting etcd.
     spec = evolve(
         MemberSpec.from_json(task.data), restores=True, initial_cluster=single_member_cluster
     )
@@ -293,7 +299,8 @@ def _task_resources(
     volume_settings = settings.volumes
     if volume is None:
         return _TaskResources(task=place.resources, executor=place.executor_resources)
-    if volume_id(volume) or volume_settings is None:
+    volume_exists = bool(volume_id(volume))
+    if volume_exists or volume_settings is None:
         volume = with_mount_point(volume)
         return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
     claim = record.claim_of(member.name)
@@ -302,19 +309,13 @@ def _task_resources(
     executor = as_reserved(place.executor_resources, *reservation)
     (disk,) = as_reserved([volume], *reservation)
     volume = as_volume(disk, claim, volume_settings.principal)
+    as_offered = (*place.resources, *place.executor_resources, place.volume)
+    as_needed = (*task, *executor, disk)
+    not_yet_reserved = tuple(
+        needed for offered, needed in zip(as_offered, as_needed, strict=True) if offered != needed
+    )
     return _TaskResources(
-        task=(*task, volume),
-        executor=executor,
-        reserve=tuple(
-            after
-            for before, after in zip(
-                (*place.resources, *place.executor_resources, place.volume),
-                (*task, *executor, disk),
-                strict=True,
-            )
-            if before != after
-        ),
-        create=(volume,),
+        task=(*task, volume), executor=executor, reserve=not_yet_reserved, create=(volume,)
     )
 
 

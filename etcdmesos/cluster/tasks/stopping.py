@@ -19,8 +19,8 @@ from etcdmesos.cluster.state.record import Member, Step
 def plan_kills(context: Context) -> Context:
     """Kill the tasks that are no longer needed, and repeat each kill until the task has exited.
 
-    These are strays, and the tasks of members that are being removed, whose etcd keeps failing, or
-    that were launched only to read their data.
+    These are the tasks that the record does not list (strays), and those of members that are being
+    removed, whose etcd keeps failing, or that were launched only to read their data.
     """
     model = context.model
     if not model.mesos.subscribed:
@@ -38,8 +38,9 @@ def plan_kills(context: Context) -> Context:
         *map(StopTask.of, model.stray_tasks().values()),
         *kills_in_progress,
     )
-    for _, act in sorted({act.task_id: act for act in proposed}.items()):
-        context = gate.stop_task(context, act)
+    one_kill_per_task = {act.task_id: act for act in proposed}
+    for task_id in sorted(one_kill_per_task):
+        context = gate.stop_task(context, one_kill_per_task[task_id])
     return context
 
 
