@@ -63,8 +63,10 @@ def mounts_for_old_sandbox(sandbox: str, agent_id: str, framework_id: str) -> tu
         return ()
     agents_dir = f"{match['work_dir']}slaves"
     framework_dir = f"{agent_id}/frameworks/{framework_id}"
-    # If the agent or the framework has a new ID, only `agents_dir` contains both sandboxes.
-    return (f"{agents_dir}/{framework_dir}" if match["framework"] == framework_dir else agents_dir,)
+    if match["framework"] == framework_dir:
+        return (f"{agents_dir}/{framework_dir}",)
+    # The agent or the framework has a new ID, so only `agents_dir` contains both sandboxes.
+    return (agents_dir,)
 
 
 def absolute_sandbox_path(sandbox: str, neighbour: str) -> str:

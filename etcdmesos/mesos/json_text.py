@@ -173,7 +173,9 @@ class JsonStreamParser:
             if last:
                 raise
             return False
-        if not last and char not in '{["' and self._text[end : end + 1] not in _DELIMITERS:
+        ends_with_bracket_or_quote = char in '{["'
+        followed_by_delimiter = self._text[end : end + 1] in _DELIMITERS
+        if not (last or ends_with_bracket_or_quote or followed_by_delimiter):
             return False  # a number may continue in the next bytes
         self._position = end
         self._on_piece(path, value)
@@ -182,9 +184,13 @@ class JsonStreamParser:
 
     def _piece_depth(self, path: Path) -> int:
         """Return the path length at which values in this part of the document are pieces."""
-        return self._depths.get(str(path[0]), self._depth) if path else 1
+        if not path:
+            return 1  # so that the parser enters the root container
+        root_key = str(path[0])
+        return self._depths.get(root_key, self._depth)
 
     def _parse_first_element(self, char: str, last: bool) -> bool:
+        """Parse what follows a `[`: the end of an empty array, or its first element."""
         return self._close_container() if char == "]" else self._parse_element(char, last)
 
     def _parse_element(self, char: str, last: bool) -> bool:
@@ -194,10 +200,11 @@ class JsonStreamParser:
         array.key = int(previous_index) + 1
         if self._parse_value(char, last):
             return True
-        array.key = previous_index
+        array.key = previous_index  # this element is parsed again when more text has arrived
         return False
 
     def _parse_first_key(self, char: str, last: bool) -> bool:
+        """Parse what follows a `{`: the end of an empty object, or its first key."""
         return self._close_container() if char == "}" else self._parse_key(char, last)
 
     def _parse_key(self, char: str, last: bool) -> bool:
@@ -233,12 +240,14 @@ class JsonStreamParser:
         return True
 
     def _close_container(self) -> bool:
+        """Consume a closing bracket.  Return True, which tells the parser to continue."""
         self._position += 1
         self._containers.pop()
         self._after_value()
         return True
 
     def _after_value(self) -> None:
+        """Expect a comma or a closing bracket next, unless the value was the whole document."""
         self._complete = not self._containers
         self._parse_next = self._parse_comma_or_end
 
@@ -277,6 +286,7 @@ class RecordIoDecoder:
         """
         records: list[bytes] = []
         position = 0
+        # An empty record is complete even if its length prefix was the end of `data`.
         while position < len(data) or self._missing_bytes == 0:
             if self._missing_bytes is None:
                 position = self._read_length(data, position)
@@ -295,6 +305,7 @@ class RecordIoDecoder:
         """Read a record's length prefix, or the part of it in `data`.  Return the next position."""
         end = data.find(b"\n", position)
         digits = data[position:] if end < 0 else data[position:end]
+        # Keep one digit more than is allowed, which is enough to detect an overlong prefix.
         self._length_digits += digits[: _LENGTH_DIGITS_MAX + 1]
         if not self._length_digits.isdigit() or len(self._length_digits) > _LENGTH_DIGITS_MAX:
             raise ValueError(f"invalid record length: {self._length_digits[:40]!r}")

@@ -57,7 +57,7 @@ class ListedFramework:
     """The completed tasks that the master still remembers."""
 
     def with_tasks(self, tasks: Iterable[ListedTask]) -> ListedFramework:
-        """Return a copy that has all of `tasks` in its `tasks` field, even completed ones."""
+        """Return a copy whose only tasks are `tasks`, without setting completed ones apart."""
         return evolve(self, tasks=tuple(tasks), completed=())
 
 
@@ -295,6 +295,7 @@ class FrameworkSearch:
         """Match frameworks by `name_prefix`, or by a current or completed task with `label`."""
         self._label = label
         self._name_prefix = name_prefix
+        # Parse one task at a time.  The path of a task is: frameworks, index, tasks, index.
         depths = {"frameworks": 4, "completed_frameworks": 4}
         self._pieces = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths=depths)
         self._saw_frameworks = False
@@ -357,10 +358,11 @@ def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
         return GPUS
     reserved_roles = agent.get("reserved_resources", {})
     has_own_reservation = any(role_can_use(role, reserved_role) for reserved_role in reserved_roles)
-    all_reserved = reserved_roles and not (
-        has_own_reservation or agent.get("unreserved_resources", {}).get("cpus")
-    )
-    return f"reservations for {', '.join(sorted(reserved_roles))}" if all_reserved else ""
+    if not reserved_roles or has_own_reservation:
+        return ""
+    if agent.get("unreserved_resources", {}).get("cpus"):
+        return ""
+    return f"reservations for {', '.join(sorted(reserved_roles))}"
 
 
 def _parse_task(listed: Mapping[str, Any]) -> ListedTask:
@@ -370,6 +372,7 @@ def _parse_task(listed: Mapping[str, Any]) -> ListedTask:
         agent_id=listed.get("slave_id", ""),
         executor_id=listed.get("executor_id", ""),
         state=TaskState(listed["state"]),
+        # The labels are reversed, so that the first value wins if a key occurs twice.
         labels={
             label["key"]: label.get("value", "") for label in reversed(listed.get("labels", []))
         },
@@ -418,15 +421,21 @@ def summarize_stderr(stderr: str) -> str:
         if len(messages) == _SUMMARY_LINES:
             break
     text = "; ".join(messages)
-    return text if len(text) <= MAX_SUMMARY_CHARACTERS else f"…{text[1 - MAX_SUMMARY_CHARACTERS :]}"
+    if len(text) <= MAX_SUMMARY_CHARACTERS:
+        return text
+    kept_length = MAX_SUMMARY_CHARACTERS - 1  # leave room for the ellipsis
+    return f"…{text[-kept_length:]}"
 
 
 def _log_message(line: str) -> str:
     """Return the printable message in a line of stderr, or "" for an INFO line from Mesos."""
     if match := _MESOS_LOG_LINE.match(line):
-        return "" if match[1] == "I" else printable(match[2])
+        severity, message = match.groups()
+        return "" if severity == "I" else printable(message)
     if match := _EXECUTOR_LOG_LINE.match(line):
-        return printable((match[1] or match[2] or "").replace('\\"', '"'))
+        quoted_message, unquoted_message = match.groups()
+        message = quoted_message or unquoted_message or ""
+        return printable(message.replace('\\"', '"'))
     return printable(line)
 
 
@@ -460,6 +469,7 @@ class AgentAddressParser:
 
     def _on_piece(self, path: Path, value: Any) -> None:
         if path[:1] == ("slaves",) and value["id"] == self._agent_id and is_connected(value):
+            # An agent's `pid` looks like slave(1)@10.0.0.1:5051.
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
             host = value.get("hostname") if self._by_name else ""
             self._address = f"{host or address}:{port}"

@@ -26,9 +26,9 @@ class Unavailability:
     def from_json(cls, data: Json) -> Unavailability:
         start = int(data["start"]["nanoseconds"]) / 1e9
         duration = data.get("duration")
-        return cls(
-            start=start, end=start + int(duration["nanoseconds"]) / 1e9 if duration else math.inf
-        )
+        if not duration:
+            return cls(start=start, end=math.inf)
+        return cls(start=start, end=start + int(duration["nanoseconds"]) / 1e9)
 
 
 @frozen(kw_only=True)

@@ -52,12 +52,14 @@ class OffersParser:
 
 def possible_offer(agent: Json, role: str) -> Offer:
     """Return an offer of all resources that are free for `role` on an agent from `/slaves`."""
+    # An agent's `pid` looks like slave(1)@10.0.0.1:5051.
+    ip = agent["pid"].rpartition("@")[2].rpartition(":")[0]
     offer = Offer.from_json(
         {
             "id": {"value": agent["id"]},
             "agent_id": {"value": agent["id"]},
             "hostname": agent["hostname"],
-            "url": {"address": {"ip": agent["pid"].rpartition("@")[2].rpartition(":")[0]}},
+            "url": {"address": {"ip": ip}},
             "domain": agent.get("domain", {}),
             "attributes": [_attribute_json(*item) for item in agent.get("attributes", {}).items()],
         }
@@ -76,7 +78,9 @@ def only_volumes(offers: Iterable[Offer]) -> tuple[Offer, ...]:
 
 def _attribute_json(name: str, value: str | float) -> Json:
     """Convert an attribute from the format of `/slaves` to that of the v1 API."""
-    if isinstance(value, str):  # only ranges have spaces, which constraints do not expect
+    if isinstance(value, str):
+        # `/slaves` writes ranges as "[1-2, 5-9]", but constraints expect "[1-2,5-9]".  No other
+        # value has spaces.
         return {"name": name, "text": {"value": value.replace(", ", ",")}}
     return {"name": name, "type": "SCALAR", "scalar": {"value": value}}
 
@@ -114,7 +118,7 @@ def _subtract_ports(
     for gap in used:
         below = [PortRange(span.begin, min(span.end, gap.begin - 1)) for span in ranges]
         above = [PortRange(max(span.begin, gap.end + 1), span.end) for span in ranges]
-        ranges = tuple(filter(len, below + above))
+        ranges = tuple(span for span in below + above if len(span) > 0)
     return ranges
 
 
@@ -127,6 +131,7 @@ class MasterPolicy:
     region: str = ""
 
     def allows(self, role: str) -> bool:
+        """Return whether the master accepts `role`.  Without --roles, it accepts every role."""
         return not self.roles or role in ("*", *self.roles)
 
     def is_remote(self, agent: Offer) -> bool:

@@ -25,8 +25,8 @@ class PortRange:
         return max(0, self.end - self.begin + 1)
 
 
-def _is_plain(resource: Resource) -> bool:
-    """Return whether any task may use `resource`.  See `Resource.usable`."""
+def _is_usable_by_any_task(resource: Resource) -> bool:
+    """Return False if `resource` is revocable, a volume or separate disk, or a member's own."""
     tags = resource.tags
     if "revocable" in tags or "disk" in tags:
         return False
@@ -51,7 +51,7 @@ class Resource:
     amount: float = 0.0
     ranges: tuple[PortRange, ...] = ()
     tags: Json
-    usable: bool = field(default=Factory(_is_plain, takes_self=True), repr=False)
+    usable: bool = field(default=Factory(_is_usable_by_any_task, takes_self=True), repr=False)
     """Whether any of our tasks may use it.  This is False for volumes, separate disks, revocable
     resources, and resources that are reserved for a member."""
 
@@ -120,7 +120,8 @@ def _count_ports(ranges: list[PortRange]) -> int:
     count = 0
     highest_counted = 0
     for span in sorted(ranges, key=_begin) if len(ranges) > 1 else ranges:
-        count += max(0, span.end - max(highest_counted, span.begin - 1))
+        first_uncounted = max(span.begin, highest_counted + 1)
+        count += max(0, span.end - first_uncounted + 1)
         highest_counted = max(highest_counted, span.end)
     return count
 
@@ -158,7 +159,7 @@ def without_ports(resources: Iterable[Resource], ports: Collection[int]) -> tupl
         for port in ports:
             ranges = tuple(part for span in ranges for part in _remove_port(span, port))
         if ranges is resource.ranges:
-            remaining.append(resource)
+            remaining.append(resource)  # it is a scalar, or there are no ports to remove
         elif ranges:
             remaining.append(evolve(resource, ranges=ranges))
     return tuple(remaining)
@@ -180,7 +181,8 @@ def take_scalar(resources: Iterable[Resource], name: str, amount: float) -> tupl
     missing = amount
     taken: list[Resource] = []
     candidates = [r for r in resources if r.name == name and r.usable and r.amount > 0]
-    for resource in sorted(candidates, key=lambda r: r.tags.get("role", "*") == "*"):
+    reserved_first = sorted(candidates, key=lambda r: r.tags.get("role", "*") == "*")
+    for resource in reserved_first:
         if missing <= 0:
             break
         part = min(resource.amount, missing)
@@ -315,6 +317,7 @@ def with_mount_point(volume: Resource) -> Resource:
 
 def without_volume(volume: Resource) -> Resource:
     """Return the reserved disk that remains after `volume` is destroyed."""
+    # Of the `disk` tag, only `source` outlasts the volume.  It names a PATH or MOUNT disk.
     disk = {key: value for key, value in volume.tags["disk"].items() if key == "source"}
     other_tags = {key: value for key, value in volume.tags.items() if key != "disk"}
     return evolve(volume, tags={**other_tags, "disk": disk} if disk else other_tags)
@@ -360,9 +363,10 @@ def claimed_resources(resources: Iterable[Resource], claim: Claim) -> tuple[Reso
 
 
 def with_claim_usable(resources: Iterable[Resource], claim: Claim | None) -> tuple[Resource, ...]:
-    """Return `resources` with the reservations of `claim` marked as usable (`usable`).
+    """Return `resources` with those that are reserved for the member of `claim` marked as usable.
 
-    Volumes and separate disks are unchanged.
+    A member's reservation is normally not usable, so that no other member takes it.  Volumes and
+    separate disks are unchanged.
     """
     return tuple(
         evolve(resource, usable=True)

@@ -146,7 +146,10 @@ def is_update_uuid(raw: bytes) -> bool:
 
     It must have 16 bytes, and a version from 1 to 5.  Mesos ignores the variant.
     """
-    return len(raw) == 16 and 1 <= raw[6] >> 4 <= 5
+    if len(raw) != 16:
+        return False
+    version = raw[6] >> 4
+    return 1 <= version <= 5
 
 
 # Task statuses.  The states are grouped according to the comments on TaskState in mesos.proto.
@@ -275,6 +278,11 @@ class TaskStatus:
 
     @dead.default
     def _proves_dead(self) -> bool:
+        """Return whether the task has certainly exited.
+
+        If only the master says that it is gone, its agent may just be cut off.  That status counts
+        only once it is confirmed by the member not responding either.
+        """
         return self.terminal and (self.confirmed or not self.presumed_gone)
 
     @classmethod
@@ -302,7 +310,8 @@ class TaskStatus:
     @property
     def presumed_gone(self) -> bool:
         """Return whether only the master reports the task as gone, not its agent or executor."""
-        return self.state in PRESUMED_GONE and not self.uuid
+        generated_by_master = not self.uuid
+        return self.state in PRESUMED_GONE and generated_by_master
 
     @property
     def unreachable(self) -> bool:
@@ -335,7 +344,10 @@ class TaskStatus:
 
         That is the executor's reason for reporting it as unhealthy, or an unsupported network.
         """
-        return self.cause if self.uuid and self.healthy is False else self._network_problem
+        generated_by_master = not self.uuid
+        if self.healthy is False and not generated_by_master:
+            return self.cause
+        return self._network_problem
 
     @property
     def _network_problem(self) -> str:

@@ -40,9 +40,9 @@ next ping, then five pings without an answer."""
 def update_availability(context: Context) -> Context:
     """Put the current availability into the model, so that later steps know when it began."""
     current = availability(context.model, context.now)
-    return (
-        context if current is context.model.availability else context.update(availability=current)
-    )
+    if current is context.model.availability:
+        return context
+    return context.update(availability=current)
 
 
 def availability(model: Model, now: float) -> Availability:
@@ -58,12 +58,15 @@ def availability(model: Model, now: float) -> Availability:
 
 def _commits(model: Model, now: float) -> bool:
     """Return whether a quorum commits proposals.  An alarm may still make etcd reject writes."""
-    if not model.record.served or model.record.uninstalling or locked_out(model, now):
+    has_ever_served = model.record.served
+    if not has_ever_served or model.record.uninstalling or locked_out(model, now):
         return False
     if _old_cluster_stopped(model, now):
         return seed_serves(model, now)
     if model.availability.writable is False and not assess(model, now).agreeing:
-        return False  # only a voter that serves can show that an alarm was disarmed
+        # Clients could not write, and now no voter serves.  Only a serving voter reports alarms, so
+        # relying on a recent test write here would make it look as if an alarm had been disarmed.
+        return False
     return progressing(model, now) or _retrying_test_write(model, now)
 
 
@@ -76,6 +79,7 @@ def seed_serves(model: Model, now: float) -> bool:
     if seed is None or not _has_leader(model, seed, now):
         return False
     answer = model.member_view(seed.name).latest
+    # The record has the old cluster's ID until the operation ends, so another ID is the new one.
     return answer is not None and answer.cluster_id != model.record.cluster_id
 
 
@@ -84,19 +88,22 @@ def _retrying_test_write(model: Model, now: float) -> bool:
 
     That is assumed while an earlier write succeeded recently, and a quorum still has a leader.
     """
-    progress, settings = model.write_probe, model.settings
+    settings = model.settings
+    last_commit_at = model.write_probe.committed_at
     members = voters(model.record)
-    if progress.committed_at is None or not model.availability.commits:
+    if last_commit_at is None or not model.availability.commits:
         return False
-    max_age = FRESH_INTERVALS * settings.probe_interval + settings.probe_patience
+    probe_timeout = settings.probe_patience
+    max_age = FRESH_INTERVALS * settings.probe_interval + probe_timeout
     with_leader = sum(_has_leader(model, member, now) for member in members)
-    return now - progress.committed_at <= max_age and has_quorum(with_leader, len(members))
+    return now - last_commit_at <= max_age and has_quorum(with_leader, len(members))
 
 
 def _old_cluster_stopped(model: Model, now: float) -> bool:
     """Return whether a reseed or restore has stopped the old cluster, which serves until then."""
     reseed = model.record.reseed
-    if not ((reseed and reseed.seed) or in_progress(model, Operation.RESTORE, now)):
+    seed_is_chosen = reseed is not None and bool(reseed.seed)
+    if not (seed_is_chosen or in_progress(model, Operation.RESTORE, now)):
         return False
     state = assess(model, now)
     return not has_quorum(len(state.agreeing), state.voters)
@@ -107,12 +114,15 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
     if model.record.uninstalling:
         return State.UNINSTALLED
     if commits and (assess(model, now).alarms or _closing_alarm_raised(model)):
+        # An alarm rejects all writes.  That is an outage, unless the operator closed the cluster.
         return State.DOWN if model.record.closure is None else State.CLOSED
-    if model.phase == "bootstrapping" or (model.phase == "restoring" and not model.record.served):
+    has_ever_served = model.record.served
+    if model.phase == "bootstrapping" or (model.phase == "restoring" and not has_ever_served):
         return State.STARTING
     if commits:
         return _state_with_commits(model, now)
-    if not (model.may_change_record and model.record.served) or _record_outdated(model):
+    # Seeing no commits proves nothing unless this scheduler is active and probes the right members.
+    if not model.may_change_record or not has_ever_served or _record_outdated(model):
         return State.UNKNOWN
     return _without_writes(model, now)
 
@@ -120,11 +130,9 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
 def _closing_alarm_raised(model: Model) -> bool:
     """Return whether etcd has confirmed the closing alarm, even if no probe shows it yet."""
     closure = model.record.closure
-    return (
-        bool(closure and closure.closed_revision)
-        and model.may_change_record
-        and not model.closing.failure
-    )
+    # The closure gets its revision once the alarm has stopped the writes.
+    writes_stopped = closure is not None and bool(closure.closed_revision)
+    return writes_stopped and model.may_change_record and not model.closing.failure
 
 
 def _record_outdated(model: Model) -> bool:
@@ -144,13 +152,13 @@ def _state_with_commits(model: Model, now: float) -> State:
     last_state = model.availability.state
     members = voters(model.record)
     if last_state is State.HEALTHY:
-        return (
-            last_state  # if members are missing and none has failed, the cluster is being enlarged
-        )
+        # No member has failed, so any missing members mean that the cluster is being enlarged.
+        return State.HEALTHY
     if len(members) < model.record.target_size:
         return State.AT_RISK
     if all(is_up(model, m, now) or is_absent_as_planned(model, m, now) for m in members):
         return State.HEALTHY
+    # Some member has not been probed for long enough.  Report no recovery before it has.
     return State.AT_RISK if last_state in (State.AT_RISK, State.DOWN) else State.UNKNOWN
 
 
@@ -161,7 +169,7 @@ def _without_writes(model: Model, now: float) -> State:
     from it, or has not been probed for long enough.
     """
     members = voters(model.record)
-    progress = model.write_probe
+    write_probe = model.write_probe
     inaccessible = {
         *voters_hidden_from_scheduler(model, now),
         *(m.name for m in members if refuses_status(model, m)),
@@ -169,17 +177,18 @@ def _without_writes(model: Model, now: float) -> State:
     if _old_cluster_stopped(model, now) or locked_out(model, now):
         return State.DOWN
     with_leader = {m.name for m in members if _has_leader(model, m, now)}
-    scheduler_shut_out = bool(inaccessible) or errors.is_auth_or_tls_error(progress.failure)
+    scheduler_shut_out = bool(inaccessible) or errors.is_auth_or_tls_error(write_probe.failure)
     if scheduler_shut_out and has_quorum(len(with_leader | inaccessible), len(members)):
         return State.UNKNOWN
     not_judged = {m.name for m in members if _too_early_to_judge(model, m, now)}
-    failing_for = 0.0 if progress.failing_since is None else now - progress.failing_since
-    stopped = (
-        not has_quorum(len(with_leader | inaccessible | not_judged), len(members))
-        or (progress.tries > 1 and failing_for > model.settings.probe_patience)
-        or model.availability.state is State.DOWN
-    )
-    return State.DOWN if stopped else State.UNKNOWN
+    may_have_quorum = has_quorum(len(with_leader | inaccessible | not_judged), len(members))
+    failing_for = 0.0 if write_probe.failing_since is None else now - write_probe.failing_since
+    # One failed test write may only mean that the member it went through hangs.
+    writes_keep_failing = write_probe.tries > 1 and failing_for > model.settings.probe_patience
+    was_already_down = model.availability.state is State.DOWN
+    if not may_have_quorum or writes_keep_failing or was_already_down:
+        return State.DOWN
+    return State.UNKNOWN
 
 
 def _state_began_at(model: Model, state: State, now: float) -> float:
@@ -187,6 +196,8 @@ def _state_began_at(model: Model, state: State, now: float) -> float:
     if state is State.DOWN:
         return writes_stopped_at(model, now)
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
+        # The risk began when the first failed member last answered.  Ignore an answer from before
+        # the healthy period, or from longer ago than it takes to detect a failure.
         silent = (m for m in failed_voters(model, now) if silent_for(model, m, now))
         last_answer_times = (model.member_view(member.name).latest_at for member in silent)
         earliest = max(model.availability.since, now - detection_seconds(model))
@@ -246,8 +257,8 @@ def is_starting_after_restart(model: Model, member: Member, now: float) -> bool:
         or down_reason(model, member)
     ):
         return False
-    served = view.latest is not None and view.latest.serving_voter
-    return not served and now - restart.restarted_at < model.settings.member_timeout
+    is_back = view.latest is not None and view.latest.serving_voter
+    return not is_back and now - restart.restarted_at < model.settings.member_timeout
 
 
 def leader_transfer_settling(model: Model, now: float) -> bool:
@@ -307,7 +318,8 @@ def _too_early_to_judge(model: Model, member: Member, now: float) -> bool:
     if view.latest is None and member.name in model.restarts:
         return False  # it was dead, and has not answered since
     if view.failing_since is None:
-        return True
+        return True  # it has no recent answer, but no probe has failed either
+    # If probing has only just begun or resumed, allow the member one timeout to answer.
     probes_were_paused = (
         view.latest is None or view.failing_since - view.latest_at > detection_seconds(model)
     )

@@ -20,7 +20,7 @@ def plan_probes(context: Context) -> Context:
     for member in context.model.record.members:
         if _worth_probing(context.model, member):
             context = _plan_member_probe(context, member)
-    return _plan_progress_probe(context)
+    return _plan_test_write(context)
 
 
 def _worth_probing(model: Model, member: Member) -> bool:
@@ -29,15 +29,18 @@ def _worth_probing(model: Model, member: Member) -> bool:
     A voter is probed even before Mesos has reported on its task, which can take minutes after a
     restart of the master.  A standby sends no probes, because Mesos reports nothing to it.
     """
+    is_active_scheduler = model.may_change_record
     if member.outside is not None:
-        return bool(member.client_url) and not member.tasks and model.may_change_record
+        # An external member has a task only as a placeholder, once it was declared dead.
+        declared_dead = bool(member.tasks)
+        return bool(member.client_url) and not declared_dead and is_active_scheduler
     task_statuses = statuses(model, member)
     if not all(status.dead for status in task_statuses):
         return True
     unreported = not task_statuses or any(
         task.id in model.mesos.unreconciled_tasks for task in member.tasks
     )
-    return unreported and member.step is Step.VOTER and model.may_change_record
+    return unreported and member.step is Step.VOTER and is_active_scheduler
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:
@@ -59,21 +62,23 @@ def _election_probe_interval(model: Model, view: MemberView, now: float) -> floa
 
     Such a member has no leader, or names a leader that has exited or lost its quorum.
     """
-    latest, settings = view.latest, model.settings
+    latest = view.latest
+    fast_interval = model.settings.probe_interval_joining
+    fastest_interval = model.settings.probe_interval_settling
     if latest is None or view.failing_since is not None or view.refusal:
         return None  # it gives no newer answer, however often it is asked
     if view.leaderless_since is not None:
-        waits = now - view.leaderless_since < ELECTION_SECONDS
-        return settings.probe_interval_joining if waits else None
+        election_may_end_soon = now - view.leaderless_since < ELECTION_SECONDS
+        return fast_interval if election_may_end_soon else None
     if leader_ended(model, latest.leader):
-        return settings.probe_interval_joining
+        return fast_interval
     if not _quorum_has_exited(model):
         return None
-    # The leader steps down within two election time-outs (raft's CheckQuorum).  A reseed waits for
-    # that.
+    # A leader without a quorum steps down within two election timeouts (raft's CheckQuorum).  A
+    # reseed waits for that, so probe most often while it is about to happen.
     committed_at = model.write_probe.committed_at
-    steps_down = committed_at is not None and now - committed_at < ELECTION_SECONDS
-    return settings.probe_interval_settling if steps_down else settings.probe_interval_joining
+    steps_down_soon = committed_at is not None and now - committed_at < ELECTION_SECONDS
+    return fastest_interval if steps_down_soon else fast_interval
 
 
 def _quorum_has_exited(model: Model) -> bool:
@@ -82,21 +87,22 @@ def _quorum_has_exited(model: Model) -> bool:
     return sum(model.has_exited(member) for member in members) > tolerated(len(members))
 
 
-def _plan_progress_probe(context: Context) -> Context:
+def _plan_test_write(context: Context) -> Context:
     """Send a test write if one is due.  Each retry goes through the next eligible voter."""
-    model, progress = context.model, context.model.write_probe
+    model = context.model
+    write_probe = model.write_probe
     if model.under_way(ProbeProgress):
         return context
-    eligible = [m for m in voters(model.record) if _may_show_progress(model, m)]
+    eligible = [m for m in voters(model.record) if _may_accept_write(model, m)]
     if not eligible:
         return context
-    if context.now < progress.next_probe_at:
-        return context.wake_by(progress.next_probe_at)
-    member = eligible[progress.tries % len(eligible)]
+    if context.now < write_probe.next_probe_at:
+        return context.wake_by(write_probe.next_probe_at)
+    member = eligible[write_probe.tries % len(eligible)]
     return context.ask(ProbeProgress(member=member.name, **member.connection_args))
 
 
-def _may_show_progress(model: Model, member: Member) -> bool:
+def _may_accept_write(model: Model, member: Member) -> bool:
     """Return whether a write through `member` may succeed.
 
     The write would time out if the member is dead or silent, or follows a dead leader.
@@ -123,6 +129,7 @@ def next_probe_at(
     """
     interval = _probe_interval(model, member, now)
     if failing_since is not None and now - failing_since > model.settings.probe_patience:
+        # Probes have been failing for a while, so stop repeating them at the fastest rate.
         interval = max(interval, model.settings.probe_interval_joining)
     return next_multiple_of_interval(now, interval)
 
@@ -130,6 +137,7 @@ def next_probe_at(
 def next_multiple_of_interval(now: float, interval: float) -> float:
     """Return the next multiple of `interval` seconds after `now`."""
     at = (now // interval + 1) * interval
+    # Floating-point rounding can leave `at` at `now`.
     return at if at > now else at + interval
 
 
@@ -141,14 +149,17 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
     settings = model.settings
     probed = model.record.member(member)
     reseed = model.record.reseed
+    fast_interval = settings.probe_interval_joining
+    fastest_interval = settings.probe_interval_settling
+    is_test_write = member == ""
     if probed is not None and probed.role is Role.LEARNER:
         just_joined = now - model.joining_since.get(member, now) < FAST_LEARNER_PROBE_SECONDS
-        return settings.probe_interval_settling if just_joined else settings.probe_interval_joining
+        return fastest_interval if just_joined else fast_interval
     if reseed is not None and reseed.stage is ReseedStage.SEEDING and member in ("", reseed.seed):
-        return settings.probe_interval_settling
+        return fastest_interval
     if model.phase not in ("bootstrapping", "restoring"):
         return settings.probe_interval
     states = [status.state for status in statuses(model, probed)] if probed is not None else []
-    if member and TaskState.RUNNING not in states:
-        return settings.probe_interval_joining
-    return settings.probe_interval_settling
+    if is_test_write or TaskState.RUNNING in states:
+        return fastest_interval
+    return fast_interval

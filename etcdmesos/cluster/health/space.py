@@ -54,14 +54,11 @@ class DatabaseUsage:
             return 0.0
         if self.rate is None:
             return None
-        remaining_bytes = (
-            self.quota - self.in_use
-        )  # etcd fills the free pages before the file grows
-        return (
-            remaining_bytes / self.rate
-            if remaining_bytes < self.rate * FORECAST_HORIZON_SECONDS
-            else math.inf
-        )
+        # Count from `in_use`, because etcd fills the free pages before the file grows.
+        remaining_bytes = self.quota - self.in_use
+        if remaining_bytes < self.rate * FORECAST_HORIZON_SECONDS:
+            return remaining_bytes / self.rate
+        return math.inf  # the growth is too slow to tell from noise
 
 
 def database_usages(model: Model, now: float) -> list[DatabaseUsage]:
@@ -89,26 +86,34 @@ def disk_budget_of(model: Model, member: Member) -> DiskBudget:
     """Return the disk budget that `member` was launched with."""
     launch_config = launched_with(model, member)
     sandbox_disk = float(launch_config.get("disk", model.settings.disk))
-    return DiskBudget.of(sandbox_disk, member.volume, launch_config.get("options", "").split())
+    volume_size = member.volume
+    etcd_options = launch_config.get("options", "").split()
+    return DiskBudget.of(sandbox_disk, volume_size, etcd_options)
 
 
 def keep_earlier_quota(context: Context) -> Context:
     """Keep the larger default quota of an earlier scheduler version, if a member has it.
 
-    Otherwise an upgrade of the scheduler could stop the cluster's writes, or prevent the
-    replacement of its members.
+    The database may already exceed the new, smaller default.  After an upgrade of the scheduler, a
+    member with that quota would raise NOSPACE and stop the cluster's writes, or the scheduler would
+    refuse to launch it, so that no member could be replaced.
     """
-    model, settings = context.model, context.model.settings
-    earlier_quota = settings.earlier_quota_bytes
-    if earlier_quota <= settings.quota_bytes or model.flag_settings is not None:
+    model = context.model
+    settings = model.settings
+    earlier_quota = settings.earlier_quota_bytes  # 0 if the operator has set the quota
+    if earlier_quota <= settings.quota_bytes:
         return context
+    uses_settings_from_before_rollout = model.flag_settings is not None
+    if uses_settings_from_before_rollout:
+        return context  # they already have the quota that most members were launched with
 
-    def has_earlier_quota(member: Member) -> bool:
+    def needs_earlier_quota(member: Member) -> bool:
         if member.launch_config:
             return quota_of(member, settings) == earlier_quota
-        latest = model.member_view(member.name).latest  # the record does not have its quota
+        # The record does not have this member's quota, so judge by the size of its database.
+        latest = model.member_view(member.name).latest
         return latest is not None and latest.db_size >= NEARLY_FULL_SHARE * settings.quota_bytes
 
-    if not any(map(has_earlier_quota, model.record.members)):
+    if not any(map(needs_earlier_quota, model.record.members)):
         return context
     return context.update(settings=evolve(settings, quota_bytes=earlier_quota))

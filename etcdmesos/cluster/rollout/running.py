@@ -28,6 +28,7 @@ from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_re
 from etcdmesos.cluster.rollout.undo import (
     OTHER_FLAGS,
     UNDONE,
+    flag_settings_of,
     most_common_launch_config,
     rollout_goal,
     select_launch_settings,
@@ -66,15 +67,17 @@ def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     model = with_own_flags(context.model)
     goal = rollout_goal(model.record, model.settings)
     previous = model.record.rollout
-    former = most_common_launch_config(model.record)
+    # Remember the members' present config for an undo.  If an earlier try at the same goal has
+    # already updated some members, the config that it saved is the right one.
+    former_config = most_common_launch_config(model.record)
     if previous is not None and previous.goal == goal and previous.former:
-        former = previous.former  # an earlier try has already updated some members
+        former_config = previous.former
     began = model.unix_time(context.now)
     context = context.update(settings=model.settings, flag_settings=model.flag_settings)
     # The failures that stopped an earlier rollout must not stop this one.
     context = context.update(add_attempts=AddAttempts())
     return context.update_record(
-        rollout=Rollout(began=began, goal=goal, former=former, without_backup=without_backup)
+        rollout=Rollout(began=began, goal=goal, former=former_config, without_backup=without_backup)
     )
 
 
@@ -99,7 +102,8 @@ def plan_rollout(context: Context) -> Context:
         return context
     if rollout.stopped:
         return context.update_record(rollout=None) if _is_obsolete(model, rollout) else context
-    if not rollout.undone:
+    is_being_undone = rollout.undone
+    if not is_being_undone:
         previous_goal = rollout.goal
         goal = rollout_goal(model.record, model.settings)
         rollout = evolve(rollout, goal=goal)
@@ -118,7 +122,9 @@ def plan_rollout(context: Context) -> Context:
         return context
     member = _next_member(model, context.now)
     if member is None:
-        finished = evolve(rollout, stopped=UNDONE) if rollout.undone else None
+        # All members are updated.  An undo stays in the record, so that new members still get the
+        # settings from before the rollout.
+        finished = evolve(rollout, stopped=UNDONE) if is_being_undone else None
         return context.update_record(rollout=finished)
     settled_at = next_step_at(model, context.now)
     if context.now < settled_at:
@@ -127,8 +133,9 @@ def plan_rollout(context: Context) -> Context:
         return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
     if is_backed_up(model, context.now):
         return _mark_for_update(context, member)
-    state = assess(model, context.now)
-    context, must_wait = wait_for_backup(context, member, state, BEFORE_ROLLOUT_STEP)
+    # This is an undo, or the operator has waived the backup.  Try to take one, but with a timeout.
+    health = assess(model, context.now)
+    context, must_wait = wait_for_backup(context, member, health, BEFORE_ROLLOUT_STEP)
     return context if must_wait else _mark_for_update(context, member)
 
 
@@ -140,7 +147,12 @@ def next_step_at(model: Model, now: float) -> float:
 
 def _update_in_progress(model: Model) -> bool:
     """Return whether the rollout has marked a member for a restart or a replacement."""
-    return any(BY_ROLLOUT in (m.renewal, m.leaving) for m in model.record.members)
+    return any(_is_marked_for_update(member) for member in model.record.members)
+
+
+def _is_marked_for_update(member: Member) -> bool:
+    """Return whether the rollout is the member's reason to restart (`renewal`) or to leave."""
+    return BY_ROLLOUT in (member.renewal, member.leaving)
 
 
 def _update_still_needed(model: Model) -> bool:
@@ -149,7 +161,7 @@ def _update_still_needed(model: Model) -> bool:
     It no longer differs if the operator has reverted the flags.
     """
     outdated_names = outdated_voters(model)
-    marked = [m for m in model.record.members if BY_ROLLOUT in (m.renewal, m.leaving)]
+    marked = [m for m in model.record.members if _is_marked_for_update(m)]
     return any(m.name in outdated_names or m.step is Step.REMOVING for m in marked)
 
 
@@ -163,7 +175,7 @@ def _next_member(model: Model, now: float) -> Member | None:
 def rollout_backup_blocker(model: Model, now: float) -> Reason | None:
     """Return a reason if the next update waits for a backup, or else None.
 
-    An undo never waits for a backup, because the rollout may be what made backups fail.
+    An undo does not require a backup, because the rollout may be what made backups fail.
     """
     rollout = model.record.rollout
     if rollout is None or rollout.paused or rollout.stopped or model.phase != "healthy":
@@ -184,9 +196,10 @@ def rollout_backup_blocker(model: Model, now: float) -> Reason | None:
 def _is_obsolete(model: Model, rollout: Rollout) -> bool:
     """Return whether the flags have changed since `rollout` stopped, and all members match them.
 
-    A rollout that stopped because a scheduler with other flags took over is never obsolete.
+    A rollout that stopped because a scheduler with other flags took over is never obsolete.  That
+    scheduler may be a standby that the operator forgot to update, so the operator has to decide.
     """
-    current_goal = rollout_goal(model.record, model.flag_settings or model.settings)
+    current_goal = rollout_goal(model.record, flag_settings_of(model))
     return (
         rollout.stopped != OTHER_FLAGS
         and rollout.goal != current_goal
@@ -197,26 +210,24 @@ def _is_obsolete(model: Model, rollout: Rollout) -> bool:
 def _mark_for_update(context: Context, member: Member) -> Context:
     """Save that `member` is the next to be restarted or replaced.
 
-    If it is already marked for another reason, that reason stays, because it must outlast a rollout
-    that stops.
+    If it is already marked for another reason, such as maintenance, that reason is kept.  A rollout
+    that stops clears its own marks, and would otherwise cancel that other request too.
     """
     model = context.model
     wanted = current_launch_config(model.record, model.settings)
-    must_replace = needs_replacement(model, member, wanted) or planned_restart_blocker(
-        model.record, member
-    )
-    if must_replace:
-        reason = member.leaving if member.leaves_individually else BY_ROLLOUT
-        return context.update_member(evolve(member, leaving=reason))
-    return context.update_member(evolve(member, renewal=member.renewal or BY_ROLLOUT))
+    # A member that cannot be restarted with its data is replaced too.
+    if needs_replacement(model, member, wanted) or planned_restart_blocker(model.record, member):
+        leaving_reason = member.leaving if member.leaves_individually else BY_ROLLOUT
+        return context.update_member(evolve(member, leaving=leaving_reason))
+    restart_reason = member.renewal or BY_ROLLOUT
+    return context.update_member(evolve(member, renewal=restart_reason))
 
 
 def _clear_update_marks(context: Context) -> Context:
-    """Cancel the restarts and replacements of the rollout, unless a task is already being
-    killed."""
+    """Cancel the replacements (`leaving`) and restarts (`renewal`) that the rollout requested."""
     for member in context.model.record.members:
         if context.model.is_being_killed(member):
-            continue  # its task is already being killed
+            continue  # it is too late to cancel this one
         if member.leaving == BY_ROLLOUT:
             context = context.update_member(evolve(member, leaving=""))
         elif member.renewal == BY_ROLLOUT:
@@ -231,7 +242,8 @@ def _reason_to_stop(model: Model) -> str:
     no longer possible.
     """
     rollout = model.record.rollout
-    if rollout is not None and rollout.undone:
+    is_being_undone = rollout is not None and rollout.undone
+    if is_being_undone:
         return str(undo_blocker(model) or "")
     if model.add_attempts.failures >= MAX_FAILED_NEW_MEMBERS and model.add_attempts.last_failure:
         return join_reasons([model.add_attempts.last_failure[0]])
@@ -239,9 +251,8 @@ def _reason_to_stop(model: Model) -> str:
         # Stop if a member was restarted with its data, and has exited again.
         is_leaving = member.name == member_in_planned_removal(model.record)
         if member.name in model.restarts and model.has_exited(member) and not is_leaving:
-            return join_reasons(
-                [member_death_reason(member.name, model.tasks[member.tasks[-1].id])]
-            )
+            last_status = model.tasks[member.tasks[-1].id]
+            return join_reasons([member_death_reason(member.name, last_status)])
     return ""
 
 
@@ -252,7 +263,8 @@ def _start_automatically(context: Context) -> Context:
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":
         return context
     if rollout is not None:
-        current_goal = rollout_goal(model.record, model.flag_settings or model.settings)
+        # Leave a running rollout alone, and do not repeat a stopped one with the same flags.
+        current_goal = rollout_goal(model.record, flag_settings_of(model))
         if not rollout.stopped or rollout.goal == current_goal:
             return context
     return context if rollout_blocker(model) else start_rollout(context)

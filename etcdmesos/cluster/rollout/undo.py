@@ -49,8 +49,17 @@ NOT_UNDOABLE = ("volume", "tls", "authority")
 def most_common_launch_config(record: Record) -> Mapping[str, str]:
     """Return the most common launch config among the voters, or an empty one if none is known."""
     launch_configs = [m.launch_config for m in voters(record) if m.launch_config]
+    # A dict cannot be counted, so count its sorted items.
     counts = Counter(tuple(sorted(without(config, MACHINE).items())) for config in launch_configs)
-    return dict(counts.most_common(1)[0][0]) if counts else {}
+    if not counts:
+        return {}
+    config_items, _count = counts.most_common(1)[0]
+    return dict(config_items)
+
+
+def flag_settings_of(model: Model) -> Settings:
+    """Return the settings from this scheduler's flags, even while an undo has replaced them."""
+    return model.flag_settings or model.settings
 
 
 def undo_blocker(model: Model) -> Reason | None:
@@ -61,14 +70,13 @@ def undo_blocker(model: Model) -> Reason | None:
             "there is no rollout: to undo a completed rollout, start the schedulers with the "
             "previous flags, then start a rollout"
         )
-    flags = model.flag_settings or model.settings
+    flags = flag_settings_of(model)
     former_config = rollout.former
     if not former_config:
         return refusal("the members' settings before this rollout are unknown")
     current_config = current_launch_config(model.record, flags)
-    if changed := [
-        name for name in NOT_UNDOABLE if former_config.get(name, "") != current_config[name]
-    ]:
+    changed = [name for name in NOT_UNDOABLE if former_config.get(name, "") != current_config[name]]
+    if changed:
         names = " and ".join(changed)
         return refusal(f"{names} can only be rolled back with the schedulers' flags")
     if (artifacts := _former_artifacts(flags, former_config)) is None:
@@ -88,18 +96,22 @@ def undo_blocker(model: Model) -> Reason | None:
 
 
 def select_launch_settings(context: Context) -> Context:
-    """Switch `Model.settings` between the flags and the former settings, as the record requires."""
+    """Choose the settings for launching members: the flags, or those from before the rollout.
+
+    While `Model.settings` has the earlier settings, the flags are put aside in `flag_settings`.
+    """
     model = context.model
-    needs_former = _needs_former_settings(model)
-    if needs_former is (model.flag_settings is not None):
+    uses_former = model.flag_settings is not None
+    if _needs_former_settings(model) == uses_former:
         return context
-    if model.flag_settings is not None:
-        return context.update(settings=model.flag_settings, flag_settings=None)
+    if uses_former:
+        return context.update(settings=flag_settings_of(model), flag_settings=None)
     rollout = model.record.rollout
     assert rollout is not None
     artifacts = _former_artifacts(model.settings, rollout.former)
     if artifacts is None:
-        return context  # only another scheduler has them; `plan_rollout` stops the rollout
+        # This scheduler lacks the earlier etcd or executor, so `plan_rollout` will stop the undo.
+        return context
     former = _former_settings(model.record, model.settings, rollout.former, artifacts)
     return context.update(settings=former, flag_settings=model.settings)
 
@@ -108,13 +120,15 @@ def _needs_former_settings(model: Model) -> bool:
     """Return whether members must be launched with their settings from before the rollout.
 
     That is so during an undo.  It is also so after the rollout has stopped, while the flags are the
-    same and an undo is possible.
+    same and an undo is possible.  Otherwise the next new member would fail because of those flags.
     """
     rollout = model.record.rollout
-    if rollout is None or not rollout.stopped:
-        return rollout is not None and rollout.undone
-    flags = model.flag_settings or model.settings
-    return rollout.goal == rollout_goal(model.record, flags) and not undo_blocker(model)
+    if rollout is None:
+        return False
+    if not rollout.stopped:
+        return rollout.undone  # whether an undo is in progress
+    flags_unchanged = rollout.goal == rollout_goal(model.record, flag_settings_of(model))
+    return flags_unchanged and not undo_blocker(model)
 
 
 def rollout_goal(record: Record, settings: Settings) -> str:
@@ -134,15 +148,19 @@ def with_own_flags(model: Model) -> Model:
     While a rollout or an undo is in progress, return `model` unchanged.
     """
     rollout = model.record.rollout
-    if model.flag_settings is None or (rollout is not None and not rollout.stopped):
+    # `flag_settings` is set only while `settings` has the values from before a rollout.
+    already_uses_flags = model.flag_settings is None
+    rollout_in_progress = rollout is not None and not rollout.stopped
+    if already_uses_flags or rollout_in_progress:
         return model
-    return evolve(model, settings=model.flag_settings, flag_settings=None)
+    return evolve(model, settings=flag_settings_of(model), flag_settings=None)
 
 
 def _former_artifacts(flags: Settings, former_config: Mapping[str, str]) -> Artifacts | None:
     """Return the etcd and executor programs of `former_config`, if this scheduler has kept them."""
     for artifacts in (flags.artifacts, *flags.artifacts.kept):
-        if program_versions(artifacts).items() <= former_config.items():
+        versions_match = program_versions(artifacts).items() <= former_config.items()
+        if versions_match:
             return artifacts
     return None
 

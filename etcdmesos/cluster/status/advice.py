@@ -50,7 +50,9 @@ class Advice:
         """Return the reason's message with placeholders, which `mark` formats."""
 
         def placeholder(key: str) -> str:
-            return mark(self.placeholders.get(f"{code}.{key}", self.placeholders.get(key, key)))
+            # A name for this reason's placeholder overrides the name that all reasons share.
+            shared_name = self.placeholders.get(key, key)
+            return mark(self.placeholders.get(f"{code}.{key}", shared_name))
 
         return text_with_placeholders(code, placeholder, optional_parts=optional_parts)
 

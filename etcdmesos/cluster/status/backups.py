@@ -34,7 +34,8 @@ def newest_backup_reason(model: Model) -> Reason | None:
         return Reason(Code.BACKUPS_MISSING, said=missing)
     if newest is None:
         return Reason(Code.NO_BACKUP, target=settings.target)
-    code = Code.NEWEST_BACKUP_OF_SURVIVOR if newest.survivor else Code.NEWEST_BACKUP
+    taken_without_quorum = newest.survivor
+    code = Code.NEWEST_BACKUP_OF_SURVIVOR if taken_without_quorum else Code.NEWEST_BACKUP
     return Reason(code, backup=newest.name, revision=newest.revision, target=settings.target)
 
 
@@ -91,7 +92,11 @@ def s3_settings(model: Model) -> dict[str, str]:
 
 
 def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
-    """Describe one backup for the admin API."""
+    """Describe one backup for the admin API.
+
+    `survivor` marks a backup taken without quorum, and `leftover` one of a former member's data.
+    """
+    undo_backups = [restore.before for restore in model.record.restores]
     return {
         "name": manifest.name,
         "taken_at": manifest.taken_at,
@@ -105,7 +110,7 @@ def _backup_json(model: Model, manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
-        **purpose(manifest, [restore.before for restore in model.record.restores]),
+        **purpose(manifest, undo_backups),
         "drill": drill_json(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
@@ -125,9 +130,11 @@ def _backup_run_json(run: BackupRun) -> dict[str, Any]:
 
 def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """Yield a history text for each change to the backups, and whether it is a warning."""
-    if after.follower is not before.follower:
+    change_log_changed = after.follower is not before.follower
+    if change_log_changed:
         yield from change_log_changes(before, after)
-    if after.checks.fault not in ("", before.checks.fault):
+    check_found_new_fault = after.checks.fault not in ("", before.checks.fault)
+    if check_found_new_fault:
         yield str(backup_check_problem(after)), True
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
@@ -138,11 +145,12 @@ def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
         return
     if view.completed_count > old_view.completed_count and view.last is not None:
         backup = view.last
-        survivor_note = f", from {backup.member} without quorum" if backup.survivor else ""
-        details = f"{backup.size} bytes at revision {backup.revision}{survivor_note}"
+        no_quorum_note = f", from {backup.member} without quorum" if backup.survivor else ""
+        details = f"{backup.size} bytes at revision {backup.revision}{no_quorum_note}"
         yield f"{backup.name} is complete: {details}", False
     if view.failed_count > old_view.failed_count:
         yield f"failed: {view.failure}", True
+    # A deletion has succeeded if its command has ended and the list of backups has changed.
     deletion = before.under_way(DeleteBackup)
     catalogue_changed = view.catalogue is not old_view.catalogue
     if deletion is not None and not after.under_way(DeleteBackup) and catalogue_changed:

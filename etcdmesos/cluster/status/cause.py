@@ -57,10 +57,10 @@ def _describe_absent_members(model: Model, now: float) -> str:
         for m in all_voters
         if m not in planned and (model.has_exited(m) or silent_for(model, m, now))
     ]
-    failures = [
-        _describe_failure(model, member, now) for member in gone or failed_voters(model, now)
-    ]
-    return "; ".join([*failures, *(_describe_planned_work(model, member) for member in planned)])
+    failed = gone or failed_voters(model, now)
+    descriptions = [_describe_failure(model, member, now) for member in failed]
+    descriptions += [_describe_planned_work(model, member) for member in planned]
+    return "; ".join(descriptions)
 
 
 def _describe_failure(model: Model, member: Member, now: float) -> str:
@@ -80,7 +80,11 @@ def _describe_planned_work(model: Model, member: Member) -> str:
 
 
 def _describe_missing_members(model: Model) -> str:
-    """Explain why members are missing although none of the present ones has failed."""
+    """Explain why members are missing although none of the present ones has failed.
+
+    Return "" if none is missing, or if the cluster has a worse problem: the members' data differs,
+    or it commits no writes.
+    """
     record = model.record
     if record.restore is not None:
         return f"the cluster is being restored because {record.restore.why}"
@@ -91,21 +95,22 @@ def _describe_missing_members(model: Model) -> str:
         or not model.availability.commits
     ):
         return ""
-    for last_recovery in record.recoveries[-1:]:
-        if voter_names == [last_recovery.member]:
-            origin = (
-                _describe_restore(last_recovery)
-                if isinstance(last_recovery, CompletedRestore)
-                else "the cluster was reseeded"
-            )
-            return f"{origin}; the new cluster starts with one member"
+    last_recovery = record.recoveries[-1] if record.recoveries else None
+    if last_recovery is not None and voter_names == [last_recovery.member]:
+        if isinstance(last_recovery, CompletedRestore):
+            recovery_text = _describe_restore(last_recovery)
+        else:
+            recovery_text = "the cluster was reseeded"
+        return f"{recovery_text}; the new cluster starts with one member"
     return f"the cluster is growing from {len(voter_names)} to {record.target_size} members"
 
 
 def _describe_restore(restore: CompletedRestore) -> str:
     """Say why a finished restore took place."""
-    if restore.before:
+    was_rollback = bool(restore.before)  # only a rollback has an undo backup
+    if was_rollback:
         return _ROLLBACK_CAUSE
-    if restore.former == CLOSED:
+    old_cluster_was_closed = restore.former == CLOSED
+    if old_cluster_was_closed:
         return "a planned move restored the backup of a closed cluster"
     return f"a backup was restored because {restore.why}"

@@ -29,22 +29,25 @@ def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
     """Yield what is wrong with the scheduler's CA, and with the certificates that members use."""
     tls = model.settings.tls
     unix_now = model.unix_time(now)
-    if model.certificate_failure and (tls is None or unix_now < tls.until):
+    ca_expired = tls is not None and unix_now >= tls.until  # this has its own warning below
+    if model.certificate_failure and not ca_expired:
         yield Reason(Code.CERTIFICATE_REFUSED, said=model.certificate_failure)
     if tls is None:
         return
     if tls.until < unix_now + CA_WARNING_LIFETIMES * tls.lifetime:
-        code = Code.AUTHORITY_EXPIRES if unix_now < tls.until else Code.AUTHORITY_EXPIRED
+        code = Code.AUTHORITY_EXPIRED if ca_expired else Code.AUTHORITY_EXPIRES
         yield Reason(code, until=iso(tls.until))
-    affected: dict[Code, dict[str, float]] = {}
+    # Members with the same problem share one warning, which names the earliest expiry.
+    expiries_by_code: dict[Code, dict[str, float]] = {}
     for member in model.record.members:
         for code, until in _member_expiries(model, member, tls, now):
-            affected.setdefault(code, {})[member.name] = until
-    for code, expiry_by_member in affected.items():
-        earliest = (
-            {} if code is Code.LOADED_CA_UNKNOWN else {"until": iso(min(expiry_by_member.values()))}
-        )
-        yield Reason(code, members=tuple(expiry_by_member), **earliest)
+            expiries_by_code.setdefault(code, {})[member.name] = until
+    for code, expiry_by_member in expiries_by_code.items():
+        names = tuple(expiry_by_member)
+        if code is Code.LOADED_CA_UNKNOWN:
+            yield Reason(code, members=names)
+        else:
+            yield Reason(code, members=names, until=iso(min(expiry_by_member.values())))
 
 
 def _member_expiries(
@@ -58,27 +61,29 @@ def _member_expiries(
     view = certificate_view(model, member)
     unix_now = model.unix_time(now)
     if view is None or expired_at(model, member, now) is not None:
-        return
+        return  # a certificate that has already expired is reported by `diagnose_member`
     if view.report is None:
         wanted_ca = current_launch_config(model.record, model.settings)["authority"]
-        if (
-            view.times_asked >= MAX_DESCRIBE_REQUESTS
-            and member.launch_config.get("authority") != wanted_ca
-        ):
+        executor_never_reports = view.times_asked >= MAX_DESCRIBE_REQUESTS
+        launched_with_other_ca = member.launch_config.get("authority") != wanted_ca
+        if executor_never_reports and launched_with_other_ca:
             yield Code.LOADED_CA_UNKNOWN, 0.0
         return
     expiry = view.report.expiry
     warning_horizon = min(tls.until, unix_now + CA_WARNING_LIFETIMES * tls.lifetime)
     if expiry.chain_until < warning_horizon and loaded_other_ca(model, member):
         yield Code.LOADED_CA_EXPIRES, expiry.chain_until
-    if expiry.own_until < min(
-        expiry.chain_until, unix_now + MEMBER_WARNING_LIFETIMES * tls.lifetime
-    ):
+    expires_soon = expiry.own_until < unix_now + MEMBER_WARNING_LIFETIMES * tls.lifetime
+    # A renewal would not help if the CA expires no later than the member's own certificate.
+    if expires_soon and expiry.own_until < expiry.chain_until:
         yield Code.CERTIFICATE_NOT_RENEWED, expiry.own_until
 
 
 def expiry_recovery_reason(model: Model, now: float) -> Reason | None:
-    """Return what the recovery from expired certificates does or waits for, or None."""
+    """Return that a voter with an expired certificate is being restarted, or what blocks that.
+
+    Only the first such voter is described.  Return None if there is none.
+    """
     for member in expired_voters(model, now):
         blocker = gate.blocker(model, StopTask.of(member.tasks[-1]), now)
         return blocker or Reason(Code.RESTARTING_EXPIRED, member=member.name)

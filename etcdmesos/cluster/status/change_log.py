@@ -19,62 +19,65 @@ MAX_LAG_INTERVALS = 3
 
 def unstored_seconds(model: Model, now: float) -> float:
     """Return how many seconds of recent writes the change log may lack, or 0 if it has all."""
-    follower = model.follower
+    log = model.follower
     record = model.record
     if not record.served:
+        return 0.0  # a cluster that has never served clients has no writes
+    seen_revisions = [revision_of(model, member) for member in record.members]
+    if log.tail is not None:
+        seen_revisions.append(log.tail.last)  # the newest revision in the scheduler's memory
+    all_stored = max(seen_revisions, default=0) <= log.end
+    if all_stored or log.cluster_id != record.cluster_id:
         return 0.0
-    revisions = [revision_of(model, member) for member in record.members]
-    revisions += [follower.tail.last] if follower.tail is not None else []
-    if max(revisions, default=0) <= follower.end or follower.cluster_id != record.cluster_id:
-        return 0.0
-    return max(0.0, now - follower.complete_at)
+    return max(0.0, now - log.complete_at)
 
 
 def log_lag_warning(model: Model, now: float) -> Reason | None:
     """Return a warning if the change log stores writes too late, or None."""
     interval = model.settings.change_log_interval
-    follower = model.follower
-    lag = unstored_seconds(model, now) if interval else 0.0
+    log = model.follower
+    lag = unstored_seconds(model, now) if interval else 0.0  # an interval of 0 disables the log
     if lag <= MAX_LAG_INTERVALS * interval:
         return None
-    cause = follower.store_failure or follower.read_failure
+    cause = log.store_failure or log.read_failure
     if model.record.suspect_logs:
         cause = "waiting to mark suspect segments at the backup target"
-    if not cause and (follower.base is None or new_backup_reason(follower)):
+    # The log is stored as a continuation of a backup, which is its `base`.
+    if not cause and (log.base is None or new_backup_reason(log)):
         cause = "waiting for a new backup"
-    return Reason(Code.LOG_BEHIND, since=iso(model.unix_time(follower.complete_at)), said=cause)
+    return Reason(Code.LOG_BEHIND, since=iso(model.unix_time(log.complete_at)), said=cause)
 
 
 def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     """Return the field `backups.change_log` of /stats, or None if the change log is disabled."""
     if not model.settings.change_log_interval:
         return None
-    follower = model.follower
+    log = model.follower
     windows = [window.to_json() for window in restorable_windows(model)]
     return {
-        "state": follower.phase,
+        "state": log.phase,
         "windows": windows,
         "seen_revision": log_end(model),
         "unstored_seconds": round(unstored_seconds(model, now), 1),
-        "failure": follower.store_failure or follower.read_failure,
+        "failure": log.store_failure or log.read_failure,
     }
 
 
 def change_log_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """Yield a history text for each change in the log's state, and whether it is a warning."""
-    old_follower = before.follower
-    follower = after.follower
-    if follower.requested_at > old_follower.requested_at and follower.requests:
-        has_gap = follower.tail is not None and follower.tail.stored > follower.end
-        yield f"the change log needs a new backup, because {new_backup_reason(follower)}", has_gap
-    if (
-        follower.tail
-        and follower.tail.clock_step
-        and not (old_follower.tail and old_follower.tail.clock_step)
-    ):
-        clock_jump = f"the scheduler's clock has jumped by {follower.tail.clock_step:+.0f} s"
+    old_log = before.follower
+    log = after.follower
+    backup_just_requested = log.requested_at > old_log.requested_at and log.requests
+    if backup_just_requested:
+        # There is a gap if the next segment would begin after the end of the stored log.
+        has_gap = log.tail is not None and log.tail.stored > log.end
+        yield f"the change log needs a new backup, because {new_backup_reason(log)}", has_gap
+    clock_jump_already_reported = old_log.tail and old_log.tail.clock_step
+    if log.tail and log.tail.clock_step and not clock_jump_already_reported:
+        clock_jump = f"the scheduler's clock has jumped by {log.tail.clock_step:+.0f} s"
         yield f"{clock_jump}; restore by revision until the clock has settled", True
-    if follower.store_failure and not old_follower.store_failure:
-        yield f"the change log cannot be stored: {follower.store_failure}", True
-    elif old_follower.store_failure and not follower.store_failure and follower.base is not None:
+    has_backup_to_continue = log.base is not None
+    if log.store_failure and not old_log.store_failure:
+        yield f"the change log cannot be stored: {log.store_failure}", True
+    elif old_log.store_failure and not log.store_failure and has_backup_to_continue:
         yield "the change log is being stored again", False

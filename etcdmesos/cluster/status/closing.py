@@ -36,11 +36,9 @@ def closure_reason(model: Model, now: float) -> Reason | None:
     closure = model.record.closure
     if closure is None:
         has_closing_alarm = any(map(is_closing, assess(model, now).alarms))
-        return (
-            Reason(Code.CLOSING_ALARM_LEFT, said=model.closing.failure)
-            if has_closing_alarm
-            else None
-        )
+        if has_closing_alarm:
+            return Reason(Code.CLOSING_ALARM_LEFT, said=model.closing.failure)
+        return None
     code = _STAGE_CODES[closure.stage]
     failure = _stage_failure(model, now)
     if closure.stage is ClosureStage.CLOSED:
@@ -55,32 +53,32 @@ def closure_reason(model: Model, now: float) -> Reason | None:
 def _stage_failure(model: Model, now: float) -> str:
     """Return why the current stage of the closure makes no progress, or "" if nothing failed."""
     closure = model.record.closure
-    follower = model.follower
+    log = model.follower
     health = assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
         quorum_lost = not health.serving and not health_unknown(model, health, now)
         return "the cluster has no quorum" if quorum_lost else model.closing.failure
-    if closure.closed_revision and writes_may_continue(model, now) and model.closing.failure:
+    writes_were_stopped = bool(closure.closed_revision)
+    if writes_were_stopped and writes_may_continue(model, now) and model.closing.failure:
         return f"the alarm cannot be raised again: {model.closing.failure}"
     if closure.stage is ClosureStage.CLOSED:
-        return (
-            "raising the alarm again, because a member lacks it"
-            if writes_may_continue(model, now)
-            else ""
-        )
+        if writes_may_continue(model, now):
+            return "raising the alarm again, because a member lacks it"
+        return ""
+    # The remaining stages wait for the change log: to store the last writes, or to remove the mark
+    # that says that the cluster is closed.  The log needs a backup to continue from, its `base`.
     if not model.settings.change_log_interval:
         return NO_CHANGE_LOG_MESSAGE
-    if follower.store_failure:
-        return f"the backup target is failing: {follower.store_failure}"
-    needs_backup = follower.base is None or (
-        closure.closed_revision and new_backup_reason(follower)
-    )
+    if log.store_failure:
+        return f"the backup target is failing: {log.store_failure}"
+    needs_backup = log.base is None or (writes_were_stopped and new_backup_reason(log))
     if needs_backup and model.backups.failures:
         return f"the backup failed: {model.backups.failure}"
-    if follower.situation.member is None or (needs_backup and not health.serving):
+    no_member_to_watch = log.situation.member is None
+    if no_member_to_watch or (needs_backup and not health.serving):
         return "too few members answer"
-    return f"the changes cannot be read: {follower.read_failure}" if follower.read_failure else ""
+    return f"the changes cannot be read: {log.read_failure}" if log.read_failure else ""
 
 
 def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
@@ -102,7 +100,9 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
     """Yield the history entries for a step that changed the closure."""
     old_closure = before.record.closure
     closure = after.record.closure
-    if old_closure == closure or not (before.may_change_record and after.may_change_record):
+    # A standby only reads the record, and a record that was just loaded has no news.
+    is_active_scheduler = before.may_change_record and after.may_change_record
+    if old_closure == closure or not is_active_scheduler:
         return
     if closure is None:
         refusal = after.closing.refusal
@@ -115,12 +115,11 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
         and old_closure.closed_revision
         and closure.stage is ClosureStage.STORING
     ):
-        accepted_writes = closure.revision > old_closure.revision
-        change = (
-            "writes were accepted"
-            if accepted_writes
-            else new_backup_reason(after.follower) or "data has changed"
-        )
+        # Writes had been stopped, yet there is more to store.
+        if closure.revision > old_closure.revision:
+            change = "writes were accepted"
+        else:
+            change = new_backup_reason(after.follower) or "data has changed"
         yield _closure_warning(
             f"{change} after the cluster was closed at revision {old_closure.revision}; any "
             "cluster already restored from it lacks these changes"

@@ -22,6 +22,7 @@ def corruption_reasons(model: Model) -> Iterator[tuple[str, Reason]]:
             yield member.name, Reason(Code.MEMBER_CORRUPT, member=member.name)
     if model.comparison.no_majority:
         comparison = model.comparison.last_result
+        # All hashes are of the same revision.  There may be none, if only revisions were compared.
         revision = next((member_hash.revision for member_hash in comparison.hashes.values()), 0)
         evidence = tuple(
             _describe_evidence(comparison, name)
@@ -35,9 +36,12 @@ def _describe_evidence(comparison: Comparison, name: str) -> str:
     facts = [f"hash {comparison.hashes[name].value}"] if name in comparison.hashes else []
     position = comparison.positions.get(name)
     if position and any(map(position.contradicts, comparison.positions.values())):
-        facts.append(f"revision {position.revision[0]}")
-        if position.compacted[0]:
-            facts.append(f"history from revision {position.compacted[0]}")
+        # A position has a lower and an upper bound for each value.  Show the lower ones.
+        revision, _ = position.revision
+        compacted_revision, _ = position.compacted
+        facts.append(f"revision {revision}")
+        if compacted_revision:
+            facts.append(f"history from revision {compacted_revision}")
     return f"{name} has {' and '.join(facts)}"
 
 
@@ -68,8 +72,10 @@ def corruption_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
             source = f"may come from {suspect.member}" if suspect.member else "failed its drill"
             text = f"the change log after revision {suspect.after} is suspect, because it {source}"
             yield _member_entry(text, warning=True)
-    if (removed := before.record.corrupt_removed) and not after.record.corrupt_removed:
-        yield _member_entry(f"{removed} was replaced, and all members have the same data")
+    # The record names the removed corrupt member until the cluster is healthy and has no alarm.
+    corrupt_member = before.record.corrupt_removed
+    if corrupt_member and not after.record.corrupt_removed:
+        yield _member_entry(f"{corrupt_member} was replaced, and all members have the same data")
 
 
 def _member_entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:

@@ -15,8 +15,10 @@ from etcdmesos.units import iso
 def nospace_remedy(model: Model) -> Reason:
     """Return the defragmentation step in progress, or else advice on the NOSPACE alarm."""
     run = model.defrag
-    failure = (run.outcome,) if run is not None and run.outcome is not None and run.failed else ()
-    return current_defrag_step(model) or Reason(Code.DEFRAG_ADVISED, because=failure)
+    last_failure: tuple[Reason, ...] = ()
+    if run is not None and run.failed and run.outcome is not None:
+        last_failure = (run.outcome,)
+    return current_defrag_step(model) or Reason(Code.DEFRAG_ADVISED, because=last_failure)
 
 
 def defrag_stats(model: Model) -> dict[str, Any] | None:
@@ -45,7 +47,9 @@ def _result_reason(result: Defragmented) -> Reason:
     """Report how much space a member's defragmentation freed, or that its database grew."""
     before = mebibytes(result.before)
     after = mebibytes(result.after)
-    if not result.freed and before != after:
+    # A database can grow, because the member applies the writes that it missed meanwhile.
+    grew_visibly = not result.freed and before != after
+    if grew_visibly:
         return Reason(Code.MEMBER_GREW, member=result.member, before=before, after=after)
     amounts = {"freed": mebibytes(result.freed), "before": before, "after": after}
     return Reason(Code.MEMBER_DEFRAGMENTED, member=result.member, **amounts)
@@ -57,10 +61,13 @@ def defrag_changes(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]
     run = after.defrag
     if run is None or run is old_run:
         return
-    if old_run is None or old_run.began != run.began:
+    already_reported: tuple[Defragmented, ...] = ()
+    if old_run is not None and old_run.began == run.began:
+        already_reported = old_run.done
+    else:
+        # This is a new run.  An early run is one that began before the quota was reached.
         code = Code.DEFRAG_BEGUN_EARLY if run.early else Code.DEFRAG_BEGUN
         yield Reason(code, members=run.remaining), False
-    already_reported = old_run.done if old_run is not None and old_run.began == run.began else ()
     for result in run.done[len(already_reported) :]:
         yield _result_reason(result), False
     if run.outcome is not None and (old_run is None or old_run.in_progress):

@@ -64,8 +64,11 @@ class HistoryEntry:
         For example, a second disconnection is reported if there was a reconnection in between.
         Warnings do not supersede each other, and neither do requests to stop a task.
         """
-        independent = self.kind is HistoryKind.END or (self.warning and earlier.warning)
-        return self.kind is earlier.kind and not independent
+        if self.kind is not earlier.kind:
+            return False
+        is_stop_request = self.kind is HistoryKind.END
+        both_are_warnings = self.warning and earlier.warning
+        return not (is_stop_request or both_are_warnings)
 
 
 def verdict_label(state: str) -> str:
@@ -84,8 +87,10 @@ def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
         return verdict_label(state), status["why"]
     if state == "healthy" and status["under_way"] is not None:
         return "planned work", describe_current_step(status["under_way"])
-    settling = state == "healthy" and status["phase"] == "degraded"
-    return "settling" if settling else status["phase"], status["why"]
+    if state == "healthy" and status["phase"] == "degraded":
+        # No member has failed.  The phase is stricter: even a new leader makes it "degraded".
+        return "settling", status["why"]
+    return status["phase"], status["why"]
 
 
 def describe_current_step(operation: Mapping[str, Any]) -> str:

@@ -7,7 +7,7 @@ them.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from attrs import Factory, field, frozen
 
@@ -132,58 +132,53 @@ def findings(model: Model, health: Assessment, now: float) -> list[Finding]:
     if model.record.uninstalling:
         return []  # the members are being stopped on purpose
     return [
-        *(
-            _finding(FindingKind.NO_QUORUM, reason)
-            for reason in quorum_loss_reasons(model, now)[:1]
-        ),
+        *_quorum_findings(model, now),
         *_non_serving_voter_findings(model, health, now),
         *_unreachable_agent_findings(model, health),
         *_learner_findings(model, now),
-        *(
-            _finding(FindingKind.CLOSED, reason)
-            for reason in filter(None, [closure_reason(model, now)])
-        ),
+        *_closure_findings(model, now),
         *_corruption_findings(model),
         *_alarm_findings(model, health),
-        *(
-            _finding(FindingKind.NEAR_QUOTA, reason, name)
-            for name, reason in quota_warnings(model, health, now)
-        ),
-        *(
-            _finding(FindingKind.RESEED_SPACE, reason, name)
-            for name, reason in reseed_space_warnings(model, now)
-        ),
+        *_findings_by_member(FindingKind.NEAR_QUOTA, quota_warnings(model, health, now)),
+        *_findings_by_member(FindingKind.RESEED_SPACE, reseed_space_warnings(model, now)),
         *_raft_progress_findings(model, health, now),
-        *(
-            _finding(FindingKind.SLOW_DISK, reason, name)
-            for name, reason in slow_disk_warnings(model, now)
-        ),
-        *(
-            _finding(FindingKind.MEMORY, reason, name)
-            for name, reason in raised_memory_warnings(model)
-        ),
+        *_findings_by_member(FindingKind.SLOW_DISK, slow_disk_warnings(model, now)),
+        *_findings_by_member(FindingKind.MEMORY, raised_memory_warnings(model)),
         *_access_findings(model),
         *_member_list_findings(model),
         *_raft_term_findings(model, now),
         *_backup_findings(model, now),
-        *(
-            _finding(FindingKind.EARLIER_CLUSTER, reason)
-            for reason in earlier_cluster_warnings(model)
-        ),
+        *_cluster_findings(FindingKind.EARLIER_CLUSTER, earlier_cluster_warnings(model)),
         *_principal_findings(model),
         *_role_findings(model),
         *_launch_findings(model, now),
         *_mixed_version_findings(model),
         *_security_findings(model, now),
-        *(
-            _finding(FindingKind.LOST_WRITES, reason, name)
-            for name, reason in lost_write_warnings(model)
-        ),
-        *(
-            _finding(FindingKind.DATA_LOSS, reason)
-            for reason in unacknowledged_losses(model.record)
-        ),
+        *_findings_by_member(FindingKind.LOST_WRITES, lost_write_warnings(model)),
+        *_cluster_findings(FindingKind.DATA_LOSS, unacknowledged_losses(model.record)),
     ]
+
+
+def _cluster_findings(kind: FindingKind, warnings: Iterable[Reason]) -> list[Finding]:
+    """Convert warnings about the whole cluster to findings."""
+    return [_finding(kind, reason) for reason in warnings]
+
+
+def _findings_by_member(kind: FindingKind, warnings: Iterable[tuple[str, Reason]]) -> list[Finding]:
+    """Convert pairs of a member's name and a warning to findings."""
+    return [_finding(kind, reason, name) for name, reason in warnings]
+
+
+def _quorum_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield a finding if quorum is lost.  It omits what the reseed is waiting for."""
+    if loss_reasons := quorum_loss_reasons(model, now):
+        yield _finding(FindingKind.NO_QUORUM, loss_reasons[0])
+
+
+def _closure_findings(model: Model, now: float) -> Iterator[Finding]:
+    """Yield a finding if the cluster is closed to writes, or is being closed or reopened."""
+    if (reason := closure_reason(model, now)) is not None:
+        yield _finding(FindingKind.CLOSED, reason)
 
 
 def _non_serving_voter_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:
@@ -193,8 +188,10 @@ def _non_serving_voter_findings(model: Model, health: Assessment, now: float) ->
     """
     leader_is_moving = leader_transfer_settling(model, now) and progressing(model, now)
     for member in voters(model.record):
-        if member.name in health.agreeing or (leader_is_moving and is_up(model, member, now)):
+        if member.name in health.agreeing:
             continue
+        if leader_is_moving and is_up(model, member, now):
+            continue  # it may not have learned of the new leader yet
         if not (health.serving and is_absent_as_planned(model, member, now)):
             yield diagnose_member(model, member, now)
 
@@ -244,15 +241,19 @@ def diagnose_member(model: Model, member: Member, now: float) -> Finding:
     )
     silent = view.failing_since is not None
     if status is None:
+        # Mesos has reported no task.  That does not mean that the member is starting if it runs
+        # outside Mesos, or if Mesos has yet to answer our question about its task.
+        is_external = member.outside is not None
         awaits_reconciliation = any(
             task.id in model.mesos.unreconciled_tasks for task in member.tasks
         )
-        if silent and (member.outside is not None or awaits_reconciliation):
+        if silent and (is_external or awaits_reconciliation):
             reason = Reason(Code.MEMBER_SILENT, member=name, said=view.failure)
             return _finding(FindingKind.SILENT, reason, name)
-        if member.outside is not None:
+        if is_external:
             return _diagnose_responding_member(model, member, view, now)
-        return _finding(FindingKind.STARTING, not_started_reason(model, member, None, now), name)
+        reason = not_started_reason(model, member, status=None, now=now)
+        return _finding(FindingKind.STARTING, reason, name)
     if status.dead:
         return _finding(FindingKind.DEAD, member_death_reason(name, status), name)
     if status.unreachable:
@@ -294,6 +295,7 @@ def _diagnose_responding_member(
     if own_cluster_id and latest.cluster_id != own_cluster_id:
         reseed = model.record.reseed
         if reseed is not None and reseed.seed == name:
+            # A reseed starts a new cluster on this member, so another cluster ID is expected.
             return _finding(FindingKind.STARTING, Reason(Code.SEED_STARTING, member=name), name)
         wrong_cluster = Reason(
             Code.MEMBER_OF_OTHER_CLUSTER, member=name, cluster_id=latest.cluster_id
@@ -322,25 +324,26 @@ def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
         alarm.kind for alarm in health.alarms if alarm.member_id != UNKNOWN_MEMBER_ID
     }
     if model.record.closure is not None:
-        attributed_kinds.add(CORRUPT)
+        attributed_kinds.add(CORRUPT)  # a cluster is closed by raising a CORRUPT alarm
     for alarm in health.alarms:
-        if is_closing(alarm):
+        if is_closing(alarm) or alarm.kind not in _ALARM_FINDINGS:
             continue
-        member_unknown = alarm.member_id == UNKNOWN_MEMBER_ID
         # A member that does not know our token yet reveals that there is an alarm, but not whose.
         # Skip such an alarm if one of the same kind is already accounted for.
-        if alarm.kind in _ALARM_FINDINGS and not (
-            member_unknown and alarm.kind in attributed_kinds
-        ):
-            kind, code = _ALARM_FINDINGS[alarm.kind]
-            name = name_by_id.get(alarm.member_id, "")
-            is_nospace = code is Code.ALARM_NOSPACE
-            placeholder = "a member" if is_nospace else ""
-            member_name = name or (
-                placeholder if member_unknown else f"former member {alarm.member_id}"
-            )
-            next_action = nospace_remedy(model) if is_nospace else corrupt_alarm_next_step(model)
-            yield _finding(kind, Reason(code, member=member_name, remedy=(next_action,)), name)
+        member_unknown = alarm.member_id == UNKNOWN_MEMBER_ID
+        if member_unknown and alarm.kind in attributed_kinds:
+            continue
+        kind, code = _ALARM_FINDINGS[alarm.kind]
+        is_nospace = code is Code.ALARM_NOSPACE
+        name = name_by_id.get(alarm.member_id, "")
+        if name:
+            display_name = name
+        elif member_unknown:
+            display_name = "a member" if is_nospace else ""
+        else:
+            display_name = f"former member {alarm.member_id}"
+        next_action = nospace_remedy(model) if is_nospace else corrupt_alarm_next_step(model)
+        yield _finding(kind, Reason(code, member=display_name, remedy=(next_action,)), name)
 
 
 def _corruption_findings(model: Model) -> Iterator[Finding]:
@@ -363,7 +366,7 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
     committed = max((view.latest.commit_index for view in views.values() if view.latest), default=0)
     for name, view in views.items():
         if view.latest is not None and view.latest.defragmenting:
-            continue
+            continue  # etcd applies nothing during a defragmentation
         applied = view.latest.applied_index if view.latest else 0
         indexes: dict[str, int] = {"applied": applied, "committed": committed}
         if committed - applied > MAX_APPLY_LAG_ENTRIES:
@@ -404,7 +407,10 @@ def _raft_term_findings(model: Model, now: float) -> Iterator[Finding]:
 
 
 def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
-    """Yield findings for weakened protections, backups, restore drills and the change log."""
+    """Yield findings for backups, restore drills and the change log.
+
+    The first is for a scheduler whose flags protect the data less than those of an earlier one.
+    """
     if (reason := weakened(model)) is not None:
         yield _finding(FindingKind.PROTECTION, reason)
     if (reason := backup_check_problem(model)) is not None:

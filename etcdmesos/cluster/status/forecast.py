@@ -81,14 +81,13 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
     prediction = forecast(model, now)
     if prediction is None:
         return None
-    waits = (
-        reason for reason in _wait_reasons(model, now) if reason.code not in _COVERED_BY_FORECAST
-    )
-    details = (
-        join_reasons([reason])
-        for reason in waits
-        if reason.code not in _MEMBERSHIP_STEP_CODES or reason.about["said"]
-    )
+    details = []
+    for reason in _wait_reasons(model, now):
+        if reason.code in _COVERED_BY_FORECAST:
+            continue
+        if reason.code in _MEMBERSHIP_STEP_CODES and not reason.about["said"]:
+            continue  # it quotes no error, so it would only repeat the step in progress
+        details.append(join_reasons([reason]))
     return {
         "text": prediction.text,
         "at": "" if prediction.at is None else iso(model.unix_time(prediction.at)),
@@ -99,19 +98,20 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
 def forecast(model: Model, now: float) -> Forecast | None:
     """Return what the scheduler will do next if nothing changes, or None if it is idle."""
     current = availability(model, now)
-    if model.phase in _REPAIR_PHASES and (recovery := expiry_recovery_reason(model, now)):
-        return Forecast(join_reasons([recovery]))
-    if model.phase in _REPAIR_PHASES and current.state is State.DOWN:
-        return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
-    if model.phase in _REPAIR_PHASES and (replacement := _replacement_forecast(model, now)):
-        return replacement
+    if model.phase in _REPAIR_PHASES:
+        if recovery := expiry_recovery_reason(model, now):
+            return Forecast(join_reasons([recovery]))
+        if current.state is State.DOWN:
+            # If a quorum still commits, it is an alarm that makes etcd reject writes.
+            return _alarm_forecast(model, now) if current.commits else _reseed_forecast(model, now)
+        if replacement := _replacement_forecast(model, now):
+            return replacement
     if (progress := progress_of(model, now)) is not None and progress.at < len(progress.steps):
         return _operation_forecast(model, progress, now)
-    first_reason = (
-        reasons(model, now)[:1] if model.phase == "closed" else _wait_reasons(model, now)[:1]
-    )
-    if first_reason:
-        return Forecast(join_reasons(first_reason))
+    # The stage of a closure is also a finding, so `_wait_reasons` would leave it out.
+    waits = reasons(model, now) if model.phase == "closed" else _wait_reasons(model, now)
+    if waits:
+        return Forecast(join_reasons([waits[0]]))
     if missing := ", ".join(member.name for member in failed_voters(model, now)):
         return Forecast(f"waiting for {missing} to serve")
     return None
@@ -120,11 +120,10 @@ def forecast(model: Model, now: float) -> Forecast | None:
 def _wait_reasons(model: Model, now: float) -> list[Reason]:
     """Return the reasons that neither the verdict nor a finding states."""
     finding_reasons = [finding.reason for finding in findings(model, assess(model, now), now)]
-    verdict_codes = (
-        _COVERED_BY_VERDICT
-        if model.availability.commits
-        else (*_COVERED_BY_VERDICT, Code.ETCD_REFUSED)
-    )
+    verdict_codes = set(_COVERED_BY_VERDICT)
+    if not model.availability.commits:
+        # etcd cannot accept a membership change while it commits nothing, so that is no news.
+        verdict_codes.add(Code.ETCD_REFUSED)
     return [
         reason
         for reason in reasons(model, now)
@@ -156,12 +155,10 @@ def _operation_forecast(model: Model, progress: Progress, now: float) -> Forecas
     is_rollout = progress.what == ROLLOUT
     rollout = model.record.rollout
     if is_rollout and not restarting_members(model, now) and (at := next_step_at(model, now)) > now:
-        return Forecast(str(progress), at)
-    blocker = (
-        (rollout_backup_blocker(model, now) or membership_change_blocker(model, now))
-        if model.phase in _REPAIR_PHASES
-        else None
-    )
+        return Forecast(str(progress), at)  # the rollout waits between two members
+    blocker = None
+    if model.phase in _REPAIR_PHASES:
+        blocker = rollout_backup_blocker(model, now) or membership_change_blocker(model, now)
     if (
         blocker is not None
         and blocker.code not in _COVERED_BY_FORECAST
@@ -214,9 +211,8 @@ def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]
     ]
     if not silent:
         return model, now
-    reported_at = now + max(
-        0.0, MESOS_DETECTION_SECONDS - min(silent_for(model, member, now) for member in silent)
-    )
+    shortest_silence = min(silent_for(model, member, now) for member in silent)
+    reported_at = now + max(0.0, MESOS_DETECTION_SECONDS - shortest_silence)
     unreachable = (
         evolve(status, state=TaskState.UNREACHABLE)
         for member in silent
@@ -227,6 +223,6 @@ def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]
         tasks={**model.tasks, **{status.task_id: status for status in unreachable}},
         member_lost_at={**model.member_lost_at, **{member.name: reported_at for member in silent}},
     )
-    return track_quorum_loss(
-        Context(model=future_model, event=TimerFired(), now=reported_at)
-    ).model, reported_at
+    # Let the scheduler's own code notice the loss of quorum at that future time.
+    future_step = Context(model=future_model, event=TimerFired(), now=reported_at)
+    return track_quorum_loss(future_step).model, reported_at

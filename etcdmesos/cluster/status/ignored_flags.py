@@ -30,8 +30,9 @@ def ignored_origin_flags(model: Model) -> Iterator[Reason]:
     settings = model.settings
     if not (blocker := _bootstrap_blocker(model)):
         return
-    adopting = record.move is not None and not (record.is_moving_out or record.uninstalling)
-    if settings.adopt and not adopting:
+    moving_in = record.move is not None and not record.is_moving_out
+    adoption_in_progress = moving_in and not record.uninstalling
+    if settings.adopt and not adoption_in_progress:
         yield Reason(Code.FLAG_IGNORED, flag="-adopt", said=blocker)
     if settings.restore.source is not None:
         flag = f"-restore-from={settings.restore.source}"
@@ -49,20 +50,22 @@ def _bootstrap_blocker(model: Model) -> str:
         return f"it was uninstalled, so first delete its record with -uninstall={name}"
     if is_new(record) and run_mode is RunMode.RUN:
         return ""
-    last_restore = record.restores[-1:]
-    return f"it was restored from {last_restore[0].source}" if last_restore else "it is not new"
+    if record.restores:
+        return f"it was restored from {record.restores[-1].source}"
+    return "it is not new"
 
 
 def deferred_tls_warnings(model: Model) -> Iterator[Reason]:
     """Yield a warning if new members cannot require TLS, because adopted members do not use it."""
     record = model.record
     settings = model.settings
-    if not record.is_moving_out and launch_tls_mode(record, settings) != configured_tls_mode(
-        settings
-    ):
+    if record.is_moving_out:
+        return
+    if launch_tls_mode(record, settings) != configured_tls_mode(settings):
         yield Reason(Code.TLS_NOT_ENFORCED)
 
 
 def tls_warnings_after_adoption(model: Model, found: FoundCluster) -> Iterator[Reason]:
     """Yield the warnings about TLS that would apply once the cluster `found` is adopted."""
-    return deferred_tls_warnings(with_adopted_cluster(model, found, 0.0))
+    adopted = with_adopted_cluster(model, found, now=0.0)  # the warnings do not depend on the time
+    return deferred_tls_warnings(adopted)

@@ -22,7 +22,7 @@ from etcdmesos.units import iso
 
 
 def leftover_stats(model: Model) -> list[dict[str, Any]]:
-    """Return the field `leftovers` of /stats."""
+    """Return the field `leftovers` of /stats, which lists the kept data of former members."""
     return [
         {
             "member": leftover.name,
@@ -41,12 +41,16 @@ def leftover_stats(model: Model) -> list[dict[str, Any]]:
 
 
 def _expiry_time(leftover: Leftover) -> str:
-    """Return when the leftover will be deleted, or "" if it is kept without a deadline."""
+    """Return when the former member's data will be deleted, or "" if there is no deadline."""
     return iso(leftover.until) if expires(leftover) else ""
 
 
 def _leftover_state(model: Model, leftover: Leftover) -> str:
-    """Return the leftover's `state` for /stats.  To measure it means to read its revision."""
+    """Return the `state` of a former member's data for /stats.
+
+    The data is "measured" once an executor has read its revision, and "awaited" while no executor
+    runs that could do so.
+    """
     if leftover.removed_as_corrupt:
         return "corrupt"
     if leftover.revision:
@@ -57,28 +61,30 @@ def _leftover_state(model: Model, leftover: Leftover) -> str:
 
 
 def count_unique_writes(leftover: Leftover) -> int | None:
-    """Return how many revisions the leftover has that the cluster lacks, or None if unknown.
-
-    A difference of BUMP or more comes from the revision bump of a restore, not from writes.
-    """
-    count = max(0, leftover.revision - leftover.base)
-    return count if leftover.revision and leftover.base and count < REVISION_BUMP else None
+    """Return how many revisions a former member has that the cluster lacks, or None if unknown."""
+    cluster_start_revision = leftover.base
+    if not leftover.revision or not cluster_start_revision:
+        return None  # the data was not read yet, or the cluster started from unrelated data
+    count = max(0, leftover.revision - cluster_start_revision)
+    # A restore raises the revision by REVISION_BUMP, so such a difference is not a count of writes.
+    return count if count < REVISION_BUMP else None
 
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
-    """Return why the leftover's snapshot could not be uploaded, or "" if that has not failed."""
+    """Return why the upload of a former member's data failed, or "" if it has not failed."""
     return "" if backup_of(model, leftover) else view_of(model, leftover).upload_failure
 
 
 def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
-    """Return the reason that describes the current state of the leftover."""
+    """Describe the state of a former member's kept data, and which lost writes it has."""
     member = leftover.member
     details = {"member": member.name, "hostname": member.hostname, "until": _expiry_time(leftover)}
     if leftover.removed_as_corrupt:
         return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **details)
     if member.data_gone and not leftover.backup:
         return Reason(Code.LEFTOVER_NOT_FOUND, **{**details, "until": iso(leftover.until)})
-    if leftover.revision:
+    data_was_read = bool(leftover.revision)
+    if data_was_read:
         details["said"] = _upload_failure(model, leftover)
         if (writes := count_unique_writes(leftover)) is None:
             return Reason(Code.WRITES_MAY_BE_LOST, **details)
@@ -89,24 +95,37 @@ def _leftover_reason(model: Model, leftover: Leftover) -> Reason:
         )
     if is_running(model, leftover):
         return Reason(Code.LEFTOVER_RETURNED, **details)
-    return Reason(
-        Code.LEFTOVER_NEEDS_ROOM if leftover.returned else Code.LEFTOVER_AWAITED, **details
-    )
+    if leftover.returned:
+        # The former member has come back, but no task is running that could read its data.
+        return Reason(Code.LEFTOVER_NEEDS_ROOM, **details)
+    return Reason(Code.LEFTOVER_AWAITED, **details)
 
 
 def lost_write_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
-    """Yield the name and a warning for each leftover that has lost writes or is unreadable."""
+    """Yield the name and a warning for each former member with lost writes or unreadable data."""
     for leftover in model.record.leftovers:
         data_missing = leftover.member.data_gone and not leftover.backup
-        if (leftover.revision > leftover.base or leftover.failure) and not (
-            leftover.removed_as_corrupt or data_missing
-        ):
+        if leftover.removed_as_corrupt or data_missing:
+            continue  # no write could be recovered from it
+        if _has_lost_writes(leftover) or leftover.failure:
             yield leftover.name, _leftover_reason(model, leftover)
 
 
+def _has_lost_writes(leftover: Leftover) -> bool:
+    """Return whether a former member's data goes beyond the revision the cluster started from.
+
+    That revision (`base`) is 0 if the cluster started from other data, so any write then counts.
+    """
+    return leftover.revision > leftover.base
+
+
 def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
-    """Yield entries for leftovers that a step has read, backed up, released or dropped."""
-    if before.leftovers is after.record.leftovers or not before.served:
+    """Yield the history entries for what a step has done with the kept data of former members.
+
+    The data may have been read, backed up, deleted to make room for a new member, or forgotten.
+    """
+    cluster_has_served_clients = before.served
+    if before.leftovers is after.record.leftovers or not cluster_has_served_clients:
         return
     current_by_name = {new.name: new for new in after.record.leftovers}
     for old in before.leftovers:
@@ -115,10 +134,12 @@ def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
         if new is None:
             yield _leftover_entry(f"{name} is no longer kept{_drop_explanation(after, old)}")
             continue
-        result_changed = (new.revision, new.failure) != (old.revision, old.failure)
-        if result_changed or (is_running(after, new) and new.returned and not old.returned):
+        # Reading the data yields either its revision or a failure.
+        read_result_changed = (new.revision, new.failure) != (old.revision, old.failure)
+        member_just_came_back = new.returned and not old.returned
+        if read_result_changed or (is_running(after, new) and member_just_came_back):
             reason = _leftover_reason(after, new)
-            yield _leftover_entry(str(reason), str(reason.code), warning=new.revision > new.base)
+            yield _leftover_entry(str(reason), str(reason.code), warning=_has_lost_writes(new))
         if new.backup != old.backup:
             yield _leftover_entry(f"the snapshot of {name} was saved as backup {new.backup}")
         if new.released and not old.released:
@@ -129,9 +150,10 @@ def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _drop_explanation(model: Model, leftover: Leftover) -> str:
-    """Return a suffix that explains why the leftover is no longer kept, or ""."""
+    """Return a suffix that explains why a former member's data is no longer kept, or ""."""
     snapshot = snapshot_of(model, leftover)
-    if snapshot is not None and snapshot.revision <= leftover.base:
+    cluster_start_revision = leftover.base
+    if snapshot is not None and snapshot.revision <= cluster_start_revision:
         return ": it has no writes that this cluster lacks"
     return f": backup {leftover.backup} has its data" if backup_of(model, leftover) else ""
 
@@ -142,8 +164,9 @@ def _leftover_entry(text: str, reason: str = "", *, warning: bool = False) -> Hi
 
 def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the reasons why the kept data of former members leaves no room for a new member."""
-    if returned := returned_data(model, now):
-        yield Reason(Code.DATA_IS_BACK, members=returned)
+    # During a restore, Mesos may offer the volumes of members that were thought to be lost.
+    if reappeared_members := returned_data(model, now):
+        yield Reason(Code.DATA_IS_BACK, members=reappeared_members)
     names = tuple(
         name for name in blocking_placement(model, now) if not _will_be_released_soon(model, name)
     )
@@ -153,9 +176,9 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _will_be_released_soon(model: Model, name: str) -> bool:
-    """Return whether the leftover will make room without the operator's help.
+    """Return whether a former member's task and volume will be freed without the operator's help.
 
-    That happens once its snapshot is at the backup target.
+    The scheduler frees them for a new member once a snapshot of the data is at the backup target.
     """
     leftover = model.record.leftover(name)
     if (
@@ -165,11 +188,13 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
         or model.backups.catalogue is None
     ):
         return False
-    has_task = is_running(model, leftover) or (leftover.launches > 0 and not leftover.task.ended)
-    saved_or_uploading = bool(backup_of(model, leftover)) or (
-        has_task and model.phase != "restoring"
-    )
-    return saved_or_uploading and not (leftover.failure or _upload_failure(model, leftover))
+    if leftover.failure or _upload_failure(model, leftover):
+        return False
+    if backup_of(model, leftover):
+        return True
+    task_launched = leftover.launches > 0 and not leftover.task.ended
+    has_task_to_upload = is_running(model, leftover) or task_launched
+    return has_task_to_upload and model.phase != "restoring"
 
 
 def describe_kept_data(model: Model, name: str, now: float) -> str:
@@ -184,12 +209,12 @@ def kept_until(model: Model, name: str, now: float) -> str:
     """Return until when the former member's data is kept, as a time or as a condition in words."""
     leftover = model.record.leftover(name)
     if leftover is not None and not (expires(leftover) or leftover.member.data_gone):
-        return "you release it"
+        return "you release it"  # it may be the last copy of a write, so it never expires
     kept_data = leftover or next(
         (volume for volume in model.record.volumes_left if volume.member == name), None
     )
     if kept_data is None:
-        return "a day after the restore"
-    return (
-        iso(kept_data.until) if kept_data.until > model.unix_time(now) else "the cluster has quorum"
-    )
+        return "a day after the restore"  # the member belongs to the cluster that is being restored
+    if kept_data.until > model.unix_time(now):
+        return iso(kept_data.until)
+    return "the cluster has quorum"

@@ -23,21 +23,17 @@ def find_log_task(model: Model, member: str, *, before: bool = False) -> TaskLoc
     task's ID is the member's name, a hyphen, and a number that starts at 1.
     """
     record = model.record
+    former_members = [leftover.member for leftover in record.leftovers]
     saved_tasks = [
         task
-        for candidate in (
-            *record.members,
-            *record.lost_members,
-            *(leftover.member for leftover in record.leftovers),
-        )
-        if candidate.name == member and candidate.outside is None
+        for candidate in (*record.members, *record.lost_members, *former_members)
+        if candidate.name == member and candidate.outside is None  # external members have no logs
         for task in candidate.tasks
     ]
     agent_by_task = {
-        task: status.agent_id for task, status in model.tasks.items() if status.agent_id
-    }
-    agent_by_task = {
-        task: agent for task, agent in agent_by_task.items() if task.rpartition("-")[0] == member
+        task: status.agent_id
+        for task, status in model.tasks.items()
+        if status.agent_id and task.rpartition("-")[0] == member
     }
     agent_by_task |= {task.id: task.agent_id for task in saved_tasks}
     if not agent_by_task:
@@ -48,6 +44,8 @@ def find_log_task(model: Model, member: str, *, before: bool = False) -> TaskLoc
         number -= 1
         # A member that is restarted on its data stays on its agent.
         agent = agent_by_task.get(f"{member}-{number}", agent)
+    if number == 0:
+        return None  # the first task has no predecessor
     task = f"{member}-{number}"
     # An executor has the name of its task.
-    return TaskLocation(task=task, agent_id=agent, executor_id=task) if number else None
+    return TaskLocation(task=task, agent_id=agent, executor_id=task)

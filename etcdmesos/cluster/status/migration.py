@@ -48,6 +48,7 @@ def move_reasons(model: Model) -> Iterator[Reason]:
         elif in_mesos:
             yield Reason(Code.MOVING_OUT, members=in_mesos)
     elif move.stage is MoveStage.IN and len(external) == 1:
+        # Only one member of the adopted cluster still runs outside Mesos.
         yield Reason(Code.LAST_OUTSIDER, member=external[0].name)
     elif external:
         yield Reason(Code.MOVING_IN, members=tuple(member.name for member in external))
@@ -82,12 +83,14 @@ def external_start_command(model: Model) -> str:
     """
     member = learner(model.record)
     listing = model.membership.member_list
-    if member is None or member.outside is None or member.step is not Step.LAUNCHING:
+    if member is None or member.outside is None:
+        return ""  # no external member is joining
+    if member.step is not Step.LAUNCHING:
         return ""
     if listing is None or listing.by_id(member.id) is None:
         return ""
     address = _listen_address(member)
-    client_port = member.peer_port - 1
+    client_port = member.peer_port - 1  # as with etcd's default ports, 2379 and 2380
     options = {
         "name": member.name,
         "data-dir": f"{member.name}.etcd",

@@ -88,17 +88,20 @@ def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
     members = model.record.members
     size = model.record.target_size
     if any(member.step is Step.REMOVING for member in members):
-        return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), 0)
+        return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), at=0)
     launched = not any(member.step is Step.LAUNCHING for member in members)
     steps = (
         f"find agents for {size} members",
         "launch the members",
         "wait until they agree on a leader",
     )
-    done = 0
-    if members:
-        done = 2 if launched else 1
-    return Progress("starting a new cluster", steps, done)
+    if not members:
+        steps_done = 0
+    elif not launched:
+        steps_done = 1
+    else:
+        steps_done = 2
+    return Progress("starting a new cluster", steps, steps_done)
 
 
 def _running_cluster_progress(model: Model, now: float) -> Progress | None:
@@ -107,7 +110,7 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
     change = record.change
     joining = learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
-        return Progress("removing an unknown member", (f"remove {change.id}",), 0)
+        return Progress("removing an unknown member", (f"remove {change.id}",), at=0)
     if (planned := _planned_change_progress(model, now)) is not None:
         return planned
     being_removed = next((m.name for m in record.members if m.step is Step.REMOVING), "")
@@ -115,10 +118,10 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
     if being_removed or joining is not None or needs_member:
         name = joining.name if joining is not None else "a new member"
         if being_removed:
-            return Progress(
-                "replacing a member", (f"remove {being_removed}", *_add_member_steps(name)), 0
-            )
+            steps = (f"remove {being_removed}", *_add_member_steps(name))
+            return Progress("replacing a member", steps, at=0)
         done = 0 if joining is None else _add_steps_done(model, joining)
+        # Members are numbered from 1, so more numbers than members mean that one has left.
         has_lost_member = record.next_member > len(record.members) + 1
         if has_lost_member and availability(model, now).state is not State.HEALTHY:
             steps = ("remove the failed member", *_add_member_steps(name))
@@ -148,15 +151,19 @@ def _planned_change_progress(model: Model, now: float) -> Progress | None:
     staying = [
         member for member in record.members if member.name != member_in_planned_removal(record)
     ]
-    others_alive = not any(model.has_exited(member) for member in staying)
-    if not others_alive or not record.served:
-        return None
+    if any(model.has_exited(member) for member in staying):
+        return None  # the caller describes the repair of that failure instead
+    if not record.served:
+        return None  # the cluster is still starting
     has_extra_voter = len(voters(record)) > record.target_size
     removing_as_planned = record.change is not None and record.change.planned
     if removing_as_planned or (has_extra_voter and joining is None):
         # Only the removal is left.
         if not to_replace:
-            return Progress("shrinking the cluster", (f"remove {being_removed or 'a member'}",), 0)
+            return Progress(
+                "shrinking the cluster", (f"remove {being_removed or 'a member'}",), at=0
+            )
+        # The replacement is the member that was added last.  In a move out, it is external.
         external = external_members(record) if record.is_moving_out else ()
         newcomer = (
             external[-1] if external else max(record.members, key=lambda member: member.number)
@@ -188,8 +195,12 @@ def _add_steps_done(model: Model, joining: Member) -> int:
     """Return how many of the `_add_member_steps` are done for the learner `joining`."""
     change = model.record.change
     if change is not None and change.kind is ChangeKind.PROMOTE:
-        return 4
-    return {Step.ADDING: 1, Step.LAUNCHING: 2}.get(joining.step, 3)
+        return 4  # it has caught up
+    if joining.step is Step.ADDING:
+        return 1  # it has an agent
+    if joining.step is Step.LAUNCHING:
+        return 2  # etcd lists it as a learner
+    return 3  # it has started
 
 
 def _defrag_progress(model: Model) -> Progress | None:
@@ -200,6 +211,7 @@ def _defrag_progress(model: Model) -> Progress | None:
     # The member that is being defragmented comes first, and the leader last.
     remaining = sorted(run.remaining, key=lambda name: name != current_defrag_member(model))
     names = (*(result.member for result in run.done), *remaining)
+    # An early run began before the quota was reached, so there is no alarm.
     disarm_step = () if run.early else ("disarm the alarm",)
     steps = (*(f"defragment {name}" for name in names), *disarm_step)
     return Progress("freeing space in etcd", steps, len(run.done))
@@ -235,7 +247,8 @@ def _rollout_progress(model: Model, now: float) -> Progress | None:
 def _restart_progress(member: Member) -> Progress:
     """Return the progress of a member's planned restart."""
     steps = ("stop it", "start it with its data")
-    return Progress(f"restarting {member.name}", steps, int(not member.renewal))
+    still_marked_for_restart = bool(member.renewal)
+    return Progress(f"restarting {member.name}", steps, at=0 if still_marked_for_restart else 1)
 
 
 def _relaunched_voters(rollout: Rollout, record: Record) -> list[Member]:
@@ -249,7 +262,7 @@ def _reseed_progress(model: Model, _now: float) -> Progress | None:
     if reseed is None:
         return None
     if reseed.stage is ReseedStage.RELEASING:
-        return Progress("abandoning a reseed", ("restart the members with their data",), 0)
+        return Progress("abandoning a reseed", ("restart the members with their data",), at=0)
     seed = reseed.seed or "the best survivor"
     steps = (
         "compare the survivors' data",
@@ -258,8 +271,14 @@ def _reseed_progress(model: Model, _now: float) -> Progress | None:
         f"start a new cluster from {seed}",
         "add the other members",
     )
-    steps_done = {ReseedStage.MEASURING: 0, ReseedStage.HOLDING: 1, ReseedStage.SEEDING: 3}
-    return Progress("reseeding", steps, steps_done.get(reseed.stage, 2))
+    steps_done = {
+        ReseedStage.MEASURING: 0,
+        ReseedStage.HOLDING: 1,
+        ReseedStage.COPYING: 2,
+        ReseedStage.EXTENDING: 2,
+        ReseedStage.SEEDING: 3,
+    }
+    return Progress("reseeding", steps, steps_done[reseed.stage])
 
 
 def _restore_progress(model: Model, _now: float) -> Progress | None:
@@ -268,7 +287,7 @@ def _restore_progress(model: Model, _now: float) -> Progress | None:
     if restore is None:
         return _rollback_progress(model)
     if restore.stage is RestoreStage.ENDING:
-        return Progress("abandoning a restore attempt", ("stop its task",), 0)
+        return Progress("abandoning a restore attempt", ("stop its task",), at=0)
     stages = {
         RestoreStage.CHOOSING: "check the backup",
         RestoreStage.LAUNCHING: "find an agent",
@@ -298,9 +317,10 @@ def _rollback_progress(model: Model) -> Progress | None:
     )
     if reseed is None or not reseed.is_rollback:
         backup_checked = request is not None and request.point is not None
-        return Progress("restoring a backup", steps, int(backup_checked))
+        return Progress("restoring a backup", steps, at=1 if backup_checked else 0)
     # These stages correspond to the steps that follow the first two.
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
+    # Nothing is fetched until the undo backup has the last writes, so that counts as stopping.
     stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
     return Progress("restoring a backup", steps, 2 + stages.index(stage))
 

@@ -40,6 +40,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
     state = assess(model, now)
     record = model.record
     phase_reasons = reasons(model, now)
+    operation = progress_of(model, now)
     running = [m for m in record.members if _task_state(model, m) is TaskState.RUNNING]
     return {
         "running_servers": len(running),
@@ -64,9 +65,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "master": model.mesos.master,
         "leader": _leader_name(record.members, state),
         "failure_tolerance": max(0, len(state.agreeing) - quorum(state.voters)),
-        "under_way": operation.to_json()
-        if (operation := progress_of(model, now)) is not None
-        else None,
+        "under_way": operation.to_json() if operation is not None else None,
         "highest_revision": highest_revision(model),
         **reseed.reseed_stats(model, now),
         **restore_stats(model),
@@ -112,6 +111,8 @@ def volumes(model: Model, now: float) -> list[dict[str, Any]]:
     """Return the field `volumes` of /stats: the volumes of current and former members."""
     record = model.record
     kept_hosts = kept_data_hosts(model)
+    # A row has the member's name, its host, the volume's size in MiB, and the volume's state.  The
+    # size is 0 if the member keeps its data in the sandbox.
     rows = [
         (
             member.name,
@@ -163,7 +164,8 @@ def role(model: Model) -> str:
     """Return "leader", "standby", or "suspended" if this scheduler's leadership is in doubt."""
     if model.leadership.held:
         return "leader"
-    return "suspended" if model.leadership.epoch else STANDBY
+    has_led_before = bool(model.leadership.epoch)  # a scheduler claims an epoch when it takes over
+    return "suspended" if has_led_before else STANDBY
 
 
 def _member_json(model: Model, member: Member, state: Assessment, now: float) -> dict[str, Any]:

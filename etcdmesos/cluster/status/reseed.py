@@ -47,10 +47,13 @@ def quorum_loss_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     if model.quorum_watch is None:
         return ()
     verdict = gate.permit(model, BeginReseed(), now)
-    soon = () if isinstance(verdict, Wait) else (Reason(Code.RESEEDING_SOON),)
     since = iso(model.unix_time(writes_stopped_at(model, now)))
-    lost = Reason(Code.QUORUM_LOST, since=since, seconds=_seconds_without_quorum(model, now))
-    return (lost, *soon, *filter(None, [verdict.reason]))
+    reasons = [Reason(Code.QUORUM_LOST, since=since, seconds=_seconds_without_quorum(model, now))]
+    if not isinstance(verdict, Wait):
+        reasons.append(Reason(Code.RESEEDING_SOON))
+    if verdict.reason is not None:
+        reasons.append(verdict.reason)
+    return tuple(reasons)
 
 
 def _seconds_without_quorum(model: Model, now: float) -> float:
@@ -71,12 +74,11 @@ def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
         if any(status.state is TaskState.RUNNING for status in statuses(model, member))
     )
     quorum_responds = has_quorum(len(all_voters) - len(silent), len(all_voters))
-    if (
-        running
-        and not quorum_responds
-        and model.quorum_watch is None
-        and not voters_hidden_from_scheduler(model, now)
-    ):
+    loss_is_confirmed = model.quorum_watch is not None
+    if not running or quorum_responds or loss_is_confirmed:
+        return
+    # Mesos will never report members as lost that run, and that only this scheduler cannot reach.
+    if not voters_hidden_from_scheduler(model, now):
         yield Reason(Code.MESOS_TO_REPORT, members=running)
 
 
@@ -95,6 +97,7 @@ def reseed_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     )
     headline = Reason(Code.RESEEDING, generation=reseed.generation, said=reseed.why)
     if reseed.cluster_was_serving and reseed.point is not None:
+        # This is not a loss of quorum, but a rollback of the running cluster to a backup.
         headline = Reason(Code.SETTING_BACK, **restore_point_fields(reseed.point))
     return (headline, *_REASONS_BY_STAGE[reseed.stage](model, reseed, now), *seed_failures)
 
@@ -106,11 +109,10 @@ def _names(members: Iterable[Member]) -> tuple[str, ...]:
 def _measuring_reasons(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
     """Yield which survivors have yet to report a snapshot of their data."""
     pending = _names(awaiting_snapshot(model))
-    yield (
-        Reason(Code.WAITING_FOR_SNAPSHOTS, members=pending)
-        if pending
-        else Reason(Code.HOLDING_SOON)
-    )
+    if pending:
+        yield Reason(Code.WAITING_FOR_SNAPSHOTS, members=pending)
+    else:
+        yield Reason(Code.HOLDING_SOON)  # the next stage stops etcd on the members
 
 
 def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
@@ -122,7 +124,8 @@ def _holding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
     verdict = (
         next_action if isinstance(next_action, Wait) else gate.permit(model, StopOldCluster(), now)
     )
-    yield from filter(None, [verdict.reason])
+    if verdict.reason is not None:
+        yield verdict.reason
 
 
 def _copying_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
@@ -153,7 +156,8 @@ def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reaso
         yield failed_check
     if seed is not None and seed_exited_or_timed_out(model, seed, now):
         yield from _discard_blockers(model, DiscardSeed(seed, model.reseed_view.since), now)
-    if not reseed.proven:
+    old_cluster_proven_stopped = reseed.proven
+    if not old_cluster_proven_stopped:
         yield Reason(Code.OLD_MEMBERS_MAY_SERVE)
 
 
@@ -205,7 +209,8 @@ def _describe_reseed_data(reseed: CompletedReseed) -> str:
     else:
         sentences.append("No lost writes were seen.")
     sentences.append(f"Writes after revision {reseed.revision} may be missing.")
-    if not reseed.proven:
+    old_cluster_proven_stopped = reseed.proven
+    if not old_cluster_proven_stopped:
         sentences.append("A second cluster may have served until its members were stopped.")
     return "  ".join(sentences)
 
@@ -227,15 +232,17 @@ def reseed_history(before: Record, after: Record) -> Iterator[HistoryEntry]:
     """Yield the history entries about quorum and reseeding for a change of the record."""
     had_quorum = not before.quorum_lost_at
     has_quorum_now = not after.quorum_lost_at
-    about: dict[str, str | bool] = (
-        {} if had_quorum is has_quorum_now else {"quorum": has_quorum_now}
-    )
+    about: dict[str, str | bool] = {}
+    if had_quorum != has_quorum_now:
+        about["quorum"] = has_quorum_now
     from_backup = after.reseed is not None and after.reseed.point is not None
     kind = HistoryKind.RESTORE if from_backup else HistoryKind.RESEED
     for text in _reseed_change_texts(before, after):
         yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
-    for latest in after.reseeds[-1:]:
-        if all(known.generation != latest.generation for known in before.reseeds):
+    if after.reseeds:
+        latest = after.reseeds[-1]
+        just_completed = all(known.generation != latest.generation for known in before.reseeds)
+        if just_completed:
             result = recovery_history_entry(latest)
             yield evolve(result, about={**about, **result.about})
 
@@ -257,17 +264,34 @@ def _reseed_change_texts(before: Record, after: Record) -> Iterator[str]:
     if after.quorum_lost_at and not before.quorum_lost_at:
         yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
-        yield "quorum is back"
+        yield "quorum is back"  # without a reseed, which has its own entry
     old = before.reseed
     new = after.reseed
-    if new is not None and (old is None or old.generation < new.generation):
+    if new is None:
+        return
+    # Each attempt has a higher generation than the one before.
+    if old is None or old.generation < new.generation:
         yield f"generation {new.generation}: {new.stage.value}, because {detailed_reason(new)}"
-    elif new is not None and old is not None and old.stage is not new.stage:
+    elif old.stage is not new.stage:
         seed = f" from {new.seed}" if new.seed else ""
         yield f"generation {new.generation}: {new.stage.value}{seed}"
-    for name, failure in new.failures.items() if new is not None else ():
+    for name, failure in new.failures.items():
         if old is None or old.failures.get(name) != failure:
             yield f"{name} {failure}"
+
+
+def _active_reseed_json(reseed: Reseed) -> dict[str, Any]:
+    """Describe the reseed in progress for /stats."""
+    return {
+        "generation": reseed.generation,
+        "stage": reseed.stage.value,
+        "began": iso(reseed.began),
+        "why": detailed_reason(reseed),
+        "by_operator": reseed.by_operator,
+        "seed": reseed.seed,
+        "proven": reseed.proven,  # whether it is certain that no second cluster can serve
+        "failures": dict(reseed.failures),
+    }
 
 
 def reseed_stats(model: Model, now: float) -> dict[str, Any]:
@@ -277,19 +301,9 @@ def reseed_stats(model: Model, now: float) -> dict[str, Any]:
     return {
         "quorum_lost_at": iso(record.quorum_lost_at) if record.quorum_lost_at else "",
         "quorum_lost_seconds": _seconds_without_quorum(model, now),
-        "reseed": None
-        if reseed is None
-        else {
-            "generation": reseed.generation,
-            "stage": reseed.stage.value,
-            "began": iso(reseed.began),
-            "why": detailed_reason(reseed),
-            "by_operator": reseed.by_operator,
-            "seed": reseed.seed,
-            "proven": reseed.proven,
-            "failures": dict(reseed.failures),
-        },
+        "reseed": None if reseed is None else _active_reseed_json(reseed),
         "reseeds": [_reseed_json(finished) for finished in record.reseeds],
+        # The files that each executor still keeps from earlier reseeds.
         "kept": {
             member.name: list(report.kept)
             for member in record.members

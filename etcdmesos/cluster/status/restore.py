@@ -87,14 +87,14 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield Reason(Code.SET_BACK_SOON, source=str(request.source))
     if request.point is None:
         yield Reason(Code.CHECKING_BACKUP)
-    else:
-        yield from filter(None, [gate.blocker(model, RestoreOverLiving(), now)])
+    elif (blocker := gate.blocker(model, RestoreOverLiving(), now)) is not None:
+        yield blocker
 
 
 def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     """Yield that the backup has passed its check, and why its member is not launched yet."""
     yield Reason(Code.BACKUP_SOUND, **_chosen_point_fields(restore))
-    excluded_agents = describe_exclusions(excluded_agent_reasons(model, 1, now))
+    excluded_agents = describe_exclusions(excluded_agent_reasons(model, count=1, now=now))
     yield (
         restore_blocker(model)
         or new_cluster_blocker(model)
@@ -119,7 +119,7 @@ def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Rea
     yield Reason(
         Code.WAITING_FOR_RESTORED, member=_seed_name(model), **_chosen_point_fields(restore)
     )
-    seed = model.record.members[0]
+    seed = model.record.members[0]  # a restore starts with a single member
     if (failed_check := seed_verification_blocker(model, seed)) is not None:
         yield failed_check
         if blocker := gate.blocker(model, DiscardSeed(seed, model.restore_view.since), now):
@@ -169,27 +169,30 @@ def _describe_restore_data(restore: CompletedRestore) -> str:
     """Say which writes the restored cluster lacks, with warnings and how to undo it."""
     caveat = _describe_caveats(restore.details)
     skipped = _describe_skipped_backups(restore.details)
-    missing = f"Writes after revision {restore.revision} are missing."
-    if restore.former == CLOSED:
-        missing = (
+    old_cluster_state = restore.former
+    undo_backup = restore.before
+    sentences = []
+    if old_cluster_state == CLOSED:
+        sentences.append(
             "It has every write of the old cluster, which was closed at revision "
             f"{restore.revision}."
         )
-    elif restore.former == NOT_CLOSED:
-        missing += "  The old cluster may still be taking writes: make sure that it is down."
-    sentences = (
-        missing,
-        f"The highest revision seen was {restore.highest_revision}."
-        if restore.highest_revision
-        else "",
-        "" if restore.bump else "Clients may see some revisions twice.",
-        f"To undo this, run `restore {restore.before} -at=end -over-living`."
-        if restore.before
-        else "",
-        f"Warning: {caveat}." if caveat else "",
-        f"Skipped: {skipped}." if skipped else "",
-    )
-    return "  ".join(filter(None, sentences))
+    else:
+        sentences.append(f"Writes after revision {restore.revision} are missing.")
+    if old_cluster_state == NOT_CLOSED:
+        sentences.append("The old cluster may still be taking writes: make sure that it is down.")
+    if restore.highest_revision:
+        sentences.append(f"The highest revision seen was {restore.highest_revision}.")
+    if not restore.bump:
+        # The revision was not raised, so new writes reuse the numbers of the missing ones.
+        sentences.append("Clients may see some revisions twice.")
+    if undo_backup:
+        sentences.append(f"To undo this, run `restore {undo_backup} -at=end -over-living`.")
+    if caveat:
+        sentences.append(f"Warning: {caveat}.")
+    if skipped:
+        sentences.append(f"Skipped: {skipped}.")
+    return "  ".join(sentences)
 
 
 def _data_locations(members: tuple[Member, ...]) -> str:
@@ -212,36 +215,40 @@ def restore_stats(model: Model) -> dict[str, Any]:
     record = model.record
     restore = record.restore or record.deferred_restore
     return {
-        "restore": _rollback_json(model)
-        if restore is None
-        else {
-            "source": str(restore.source),
-            "stage": restore.stage.value,
-            "began": iso(restore.began),
-            "why": restore.why,
-            "by_operator": restore.by_operator,
-            "backup": restore.point.name if restore.point else "",
-            "revision": restore.point.revision if restore.point else None,
-            **_as_of_fields(restore.point),
-            **_lease_fields(restore.source),
-            "generation": restore.generation,
-            "attempts": restore.attempts,
-            "failure": restore.failure,
-            "refused": dict(restore.refused),
-        },
+        "restore": _rollback_json(model) if restore is None else _unfinished_restore_json(restore),
         "restores": [_restore_json(record, restored) for restored in record.restores],
+    }
+
+
+def _unfinished_restore_json(restore: Restore) -> dict[str, Any]:
+    """Describe a restore that is in progress, deferred or abandoned, for /stats."""
+    return {
+        "source": str(restore.source),
+        "stage": restore.stage.value,
+        "began": iso(restore.began),
+        "why": restore.why,
+        "by_operator": restore.by_operator,
+        "backup": restore.point.name if restore.point else "",
+        "revision": restore.point.revision if restore.point else None,
+        **_as_of_fields(restore.point),
+        **_lease_fields(restore.source),
+        "generation": restore.generation,
+        "attempts": restore.attempts,
+        "failure": restore.failure,
+        "refused": dict(restore.refused),
     }
 
 
 def _restore_json(record: Record, restore: CompletedRestore) -> dict[str, Any]:
     """Describe a successful restore for the API, which shows its details as part of `why`."""
+    # `former` says whether the old cluster was closed.  It is "" if that does not apply.
     omitted = ("details",) if restore.former else ("details", "former")
     return {
         **asdict(restore, filter=lambda field, _: field.name not in omitted),
         "at": iso(restore.at),
         "taken_at": iso(restore.taken_at),
         "why": detailed_reason(restore),
-        "past": list(restore.past),
+        "past": list(restore.past),  # where the former members' data is
         "text": describe_restore(restore) + repeat_note(record.restores, restore),
     }
 
@@ -293,6 +300,7 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
         if reseed.undo_pending:
+            # Nothing is fetched until the undo backup has the last writes.
             stage = ReseedStage.HOLDING.value
         point_fields = {
             "backup": point.name,
@@ -310,6 +318,7 @@ def _rollback_json(model: Model) -> dict[str, Any] | None:
     if request is None:
         return None
     point = request.point
+    # Once the backup to restore is chosen, the current data is saved as an undo backup.
     stage = "choosing" if point is None else "saving"
     point_fields = (
         {"backup": point.name, "revision": point.revision, **_as_of_fields(point)} if point else {}
@@ -330,15 +339,18 @@ def restore_result(restored: CompletedRestore) -> HistoryEntry:
     """Return the history entry for a successful restore."""
     about = {"repair": _describe_restore_action(restored), "data": _describe_restore_data(restored)}
     text = describe_restore(restored)
-    warning = restored.former != CLOSED
-    return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
+    # Only the restore of a cluster that was closed first is known to have every write.
+    may_lack_writes = restored.former != CLOSED
+    return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=may_lack_writes, about=about)
 
 
 def restore_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """Yield the history entries about restores for one step."""
     for text in _restore_change_texts(before, after):
         yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True)
-    for latest in after.record.restores[-1:]:
+    if after.record.restores:
+        latest = after.record.restores[-1]
+        # Each restore has its own generation, so an unknown one has completed in this step.
         if all(known.generation != latest.generation for known in before.record.restores):
             yield restore_result(latest)
 
@@ -347,23 +359,28 @@ def _restore_change_texts(before: Model, after: Model) -> Iterator[str]:
     """Yield a text if a restore fails, is dropped or advances, or if it rejects a backup."""
     request = after.rollback
     old_request = before.rollback
-    if request is not None and request.failure and (old_request is None or not old_request.failure):
+    failure_already_reported = old_request is not None and old_request.failure
+    if request is not None and request.failure and not failure_already_reported:
         yield f"the cluster was not restored from {request.source}: {request.failure}"
     if before.record is after.record:
         return
     old = before.record.restore
     new = after.record.restore
+    # A deferred restore waits for one more search for the members' data.  It is dropped if a member
+    # starts.
     deferred = before.record.deferred_restore
-    if deferred and not (new or after.record.deferred_restore) and reachable_members(after):
+    no_restore_left = not new and not after.record.deferred_restore
+    if deferred and no_restore_left and reachable_members(after):
         yield f"the cluster was not restored from {deferred.source}: a member's data is back"
-    if new is not None and (old is None or old.stage is not new.stage):
-        failure = (
-            f": {new.failure}" if new.stage in (RestoreStage.ENDING, RestoreStage.FAILED) else ""
-        )
+    if new is None:
+        return
+    if old is None or old.stage is not new.stage:
+        attempt_failed = new.stage in (RestoreStage.ENDING, RestoreStage.FAILED)
+        failure = f": {new.failure}" if attempt_failed else ""
         source = f"{new.source}"
         if new.point is not None and new.point.moment is not None:
             source += f" (revision {new.point.revision}, from {new.point.name})"
         yield f"{new.stage.value}, from {source}, because {new.why}{failure}"
-    for name, reason in new.refused.items() if new is not None else ():
+    for name, reason in new.refused.items():
         if old is None or name not in old.refused:
             yield f"{name} {reason}"

@@ -14,7 +14,7 @@ def rollout_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the rollout is waiting for, or why it has stopped."""
     rollout = model.record.rollout
     if rollout is None or rollout.stopped == UNDONE:
-        return
+        return  # a rollout stays in the record after its undo, but nothing is left to do
     if rollout.stopped:
         yield Reason(Code.ROLLOUT_STOPPED, said=rollout.stopped)
     elif rollout.paused:

@@ -12,7 +12,7 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 
 def scheduler_list(model: Model) -> list[dict[str, Any]]:
-    """Return the field `schedulers` of /v1/status."""
+    """Return the field `schedulers` of /v1/status.  The active scheduler comes first."""
     return [
         {
             "host": scheduler.host,
@@ -42,19 +42,24 @@ def _setting_differences(scheduler: Contender, active: Contender) -> Iterator[di
 
 
 def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield the events for weakened protections, and for standbys that have stopped."""
+    """Yield history entries for standbys that have stopped, and for weakened protections.
+
+    Protections are weakened if this scheduler lacks flags that protected the data under an earlier
+    scheduler, such as those for backups.
+    """
     if not after.may_change_record:
         return
-    if after.record.protections is not before.record.protections or not before.may_change_record:
+    just_took_over = not before.may_change_record
+    if just_took_over or after.record.protections is not before.record.protections:
         reason = weakened(after)
-        if reason is not None and not (before.may_change_record and reason == weakened(before)):
+        if reason is not None and (just_took_over or reason != weakened(before)):
             text = str(reason)
             code = str(reason.code)
             yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
     if after.schedulers is before.schedulers or not after.schedulers:
         return
-    alone = len(after.schedulers) == 1
-    for standby in before.schedulers[1:]:
+    no_standby_left = len(after.schedulers) == 1
+    for standby in before.schedulers[1:]:  # the first one is the active scheduler
         if standby not in after.schedulers:
-            text = f"{'the only' if alone else 'a'} standby has stopped: {standby}"
-            yield HistoryEntry(kind=HistoryKind.LEADERSHIP, text=text, warning=alone)
+            text = f"{'the only' if no_standby_left else 'a'} standby has stopped: {standby}"
+            yield HistoryEntry(kind=HistoryKind.LEADERSHIP, text=text, warning=no_standby_left)

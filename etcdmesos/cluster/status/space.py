@@ -58,9 +58,8 @@ def _growth_outlook(seconds_left: float | None) -> Reason:
         return Reason(Code.GROWTH_UNKNOWN)
     if math.isinf(seconds_left):
         return Reason(Code.NO_GROWTH)
-    estimates = (
-        f"about {seconds_left / unit:.0f} {name}"
-        for unit, name in _TIME_UNITS
-        if seconds_left >= 2 * unit
-    )
-    return Reason(Code.FULL_SOON, left=next(estimates, "less than 2 minutes"))
+    for unit_seconds, unit_name in _TIME_UNITS:  # from the largest unit to the smallest
+        if seconds_left >= 2 * unit_seconds:
+            estimate = f"about {seconds_left / unit_seconds:.0f} {unit_name}"
+            return Reason(Code.FULL_SOON, left=estimate)
+    return Reason(Code.FULL_SOON, left="less than 2 minutes")

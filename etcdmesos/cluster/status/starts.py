@@ -24,8 +24,11 @@ def not_started_reason(
     not reported on the task.
     """
     complaint = status.health_problem if status is not None else ""
-    causes = () if complaint else tuple(_delay_causes(model, member, status, now))[:1]
-    details = {"because": causes} if causes else {}
+    details: dict[str, tuple[Reason, ...]] = {}
+    if not complaint:  # a problem that the task itself reports is better than a guess
+        likeliest_cause = next(_delay_causes(model, member, status, now), None)
+        if likeliest_cause is not None:
+            details["because"] = (likeliest_cause,)
     if status is None:
         return Reason(Code.MEMBER_NOT_REPORTED, member=member.name, **details)
     if status.state is TaskState.STAGING:
@@ -35,7 +38,9 @@ def not_started_reason(
 
 def names_delay_cause(reason: Reason) -> bool:
     """Return whether a result of `not_started_reason` names a cause for the delay."""
-    return bool(reason.about.get("said") or reason.about.get("because"))
+    reported_problem = reason.about.get("said")
+    likely_cause = reason.about.get("because")
+    return bool(reported_problem or likely_cause)
 
 
 def _delay_causes(
@@ -44,9 +49,11 @@ def _delay_causes(
     """Yield the possible causes of a member's slow start, the most specific first."""
     if not member.tasks or member.tasks[-1].id in model.mesos.unreconciled_tasks:
         return  # launched by an earlier scheduler, so it may be running
+    # Look only at the member's most recent dead task.
     for earlier in reversed(list(model.tasks.values())):
         if member_name(earlier.task_id) == member.name and earlier.dead:
-            if earlier.state is TaskState.FAILED and earlier.uuid and earlier.cause:
+            reported_by_agent = bool(earlier.uuid)  # the master's own updates have no UUID
+            if earlier.state is TaskState.FAILED and reported_by_agent and earlier.cause:
                 yield Reason(Code.PREVIOUS_TASK_FAILED, said=earlier.cause)
             break
     if (
@@ -57,8 +64,8 @@ def _delay_causes(
         yield Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=model.add_attempts.last_failure)
     launched_at = member.tasks[-1].launched_at
     if launched_at and model.unix_time(now) - launched_at >= SLOW_START_SECONDS:
-        registered = status is not None and status.state is TaskState.STARTING
-        yield Reason(Code.ETCD_SLOW if registered else Code.EXECUTOR_SLOW, member=member.name)
+        executor_started = status is not None and status.state is TaskState.STARTING
+        yield Reason(Code.ETCD_SLOW if executor_started else Code.EXECUTOR_SLOW, member=member.name)
 
 
 def raised_memory_warnings(model: Model) -> Iterator[tuple[str, Reason]]:

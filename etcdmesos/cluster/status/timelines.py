@@ -18,34 +18,40 @@ from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
     """Yield warnings about the backups of earlier clusters that were never uninstalled.
 
-    Before this cluster has served, such backups block its bootstrap.  Afterwards, each unrelated
-    timeline gets a warning.
+    Until this cluster has served clients, such backups block its bootstrap.  Afterwards, there is a
+    warning for each earlier cluster that is unrelated to this one.
     """
     record = model.record
     if not record.served:
-        yield from filter(None, [blocking_timelines(model)])
+        if (blocker := blocking_timelines(model)) is not None:
+            yield blocker
         return
     own_origin = origin_of(record.framework_id)
-    bootstrapped = model.endings.reading_since is not None and not model.settings.origin_flag
-    for backup in model.endings.unended:
+    # The backup target is read before a bootstrap.  `origin_flag` is -restore-from or -adopt.
+    started_empty = model.endings.reading_since is not None and not model.settings.origin_flag
+    for backup in model.endings.unended:  # the newest backup of each such cluster
         # An origin identifies a framework.  A backup is related if it is this cluster's own, or if
         # one of the two clusters was restored from the other.
         origin = origin_in(backup.name)
         restored_from = origin_in(backup.restored_from)
         related = own_origin in (origin, restored_from) or origin == origin_in(ancestor(record))
-        # Earlier versions wrote neither owners nor endings, so an upgrade would raise false alarms.
-        relevant = backup.framework or bootstrapped
+        # Earlier versions neither named the framework in a backup nor marked an uninstall, so after
+        # an upgrade their backups would raise false alarms.  They count only if this scheduler has
+        # itself started an empty cluster next to them.
+        relevant = backup.framework or started_empty
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 
 
 def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield entries for new warnings about earlier clusters, and for timelines marked as ended."""
+    """Yield entries for new warnings about earlier clusters, and for those marked uninstalled."""
     for reason in _new_warnings(before, after):
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=str(reason), warning=True, reason=code)
+    # An origin is the hash of a framework ID, which is part of each backup's name.
+    newly_marked_origins = after.endings.marked_origins - before.endings.marked_origins
     for backup in after.endings.unended:
-        if origin_in(backup.name) in after.endings.marked_origins - before.endings.marked_origins:
+        if origin_in(backup.name) in newly_marked_origins:
             text = f"marked the cluster of {backup.name} as uninstalled; its backups are kept"
             yield HistoryEntry(kind=HistoryKind.BACKUP, text=text)
 
@@ -60,10 +66,8 @@ def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
     old_warnings = tuple(earlier_cluster_warnings(before))
     yield from (reason for reason in earlier_cluster_warnings(after) if reason not in old_warnings)
     launched = after.phase == "bootstrapping" and after.record.members and not before.record.members
-    bootstrap_began = launched or (awaits_flag(before) and not awaits_flag(after))
-    if (
-        bootstrap_began
-        and after.endings.reading_since is not None
-        and after.backups.catalogue is None
-    ):
+    restore_or_adoption_began = awaits_flag(before) and not awaits_flag(after)
+    tried_to_read_target = after.endings.reading_since is not None
+    target_unread = tried_to_read_target and after.backups.catalogue is None
+    if (launched or restore_or_adoption_began) and target_unread:
         yield Reason(Code.TARGET_NOT_CHECKED, said=after.backups.failure)

@@ -77,13 +77,24 @@ def _security_json(model: Model) -> dict[str, Any]:
     is unknown.
     """
     members = model.record.members
-    requires_tls = [m.scheme == "https" for m in members] or [model.settings.tls is not None]
-    offers_tls = any(requires_tls) or any(member.certified for member in members)
+    if members:
+        requires_tls = [member.scheme == "https" for member in members]
+    else:
+        requires_tls = [model.settings.tls is not None]  # the flags decide for the first members
+    if all(requires_tls):
+        tls = "on"
+    elif any(requires_tls) or any(member.certified for member in members):
+        tls = "partial"  # a certified member accepts TLS, but does not require it
+    else:
+        tls = "off"
+    # Authentication is known to be off only once etcd has accepted a write and listed its members.
     probed = model.write_probe.committed_at is not None and model.membership.member_list is not None
-    return {
-        "tls": "on" if all(requires_tls) else "partial" if offers_tls else "off",
-        "authentication": auth_enabled(model) or (False if probed else None),
-    }
+    authentication = None
+    if auth_enabled(model):
+        authentication = True
+    elif probed:
+        authentication = False
+    return {"tls": tls, "authentication": authentication}
 
 
 def _pause_json(model: Model, now: float) -> dict[str, Any] | None:
@@ -152,7 +163,7 @@ def _convert_backup_stats(model: Model, stats: Mapping[str, Any] | None) -> dict
     if stats is None:
         return None
     unchanged = {name: value for name, value in stats.items() if name != "next_in_seconds"}
-    newest = stats["newest"] and _convert_backup(stats["newest"])
+    newest = _convert_backup(stats["newest"]) if stats["newest"] else None
     next_at = _iso_time(model, model.backups.due_at)
     return {**unchanged, **s3_settings(model), "newest": newest, "next_at": next_at}
 

@@ -54,6 +54,7 @@ def _verdict_explanation(model: Model, now: float) -> str:
     if current.state is State.CLOSED:
         return "the cluster is read-only"
     if current.state is State.DOWN and current.commits:
+        # A quorum still commits, so it is an alarm that makes etcd reject writes.
         alarms = sorted({alarm.kind for alarm in assess(model, now).alarms})
         return f"etcd has raised {' and '.join(alarms)}"
     if current.state is State.DOWN:

@@ -67,17 +67,19 @@ def why(model: Model, now: float) -> str:
 
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return the reasons for the current phase, followed by what is wrong or missing."""
-    phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
-    if (
-        recovery := expiry_recovery_reason(model, now)
-    ) is not None and recovery not in phase_reasons:
+    phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now))
+    if not phase_reasons:
+        phase_reasons = (Reason(Code.PHASE_OVER),)
+    recovery = expiry_recovery_reason(model, now)
+    if recovery is not None and recovery not in phase_reasons:
         phase_reasons += (recovery,)
     return (*phase_reasons, *kept_data_reasons(model, now))
 
 
 def describe_standby(model: Model) -> str:
     """Return why this scheduler does not act.  The cluster itself may be healthy."""
-    return join_reasons(_recovering_reasons(model, 0.0))
+    # The time matters only for a rebuild of the record, which a standby never does.
+    return join_reasons(_recovering_reasons(model, now=0.0))
 
 
 def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
@@ -92,7 +94,8 @@ def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
     if blocker is not None:
         yield blocker
     yield from _resource_shortage_reasons(model)
-    if not (leadership.held or leadership.epoch) and store.reason:
+    is_standby = not leadership.held and not leadership.epoch  # a former leader has an epoch
+    if is_standby and store.reason:
         yield Reason(Code.RECORD_UNAVAILABLE, said=store.reason)
     if blocker is not None and blocker.code is Code.FRAMEWORK_REMOVED:
         yield from data_left_behind_reasons(model.record.members)
@@ -102,7 +105,10 @@ def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield what the start of a new cluster is waiting for, or why its attempt is abandoned."""
     members = model.record.members
     if awaits_flag(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
-        yield from filter(None, (abandoned_restore_reason(model), blocker))
+        # The scheduler was started with -restore-from or -adopt, but may not act on that yet.
+        if (restore_failure := abandoned_restore_reason(model)) is not None:
+            yield restore_failure
+        yield blocker
     elif wants_to_adopt(model):
         yield from adoption_reasons(model)
     elif (restore_failure := abandoned_restore_reason(model)) is not None:
@@ -154,6 +160,7 @@ def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield blocker
         return
     if model.bootstrap.shortfalls and not model.offers:
+        # The last offers were too few for all members, and no new ones have arrived.
         yield from model.bootstrap.last_failure
         return
     if now < model.bootstrap.retry_at:
@@ -177,10 +184,10 @@ def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield Reason(Code.ALL_MEMBERS_HEALTHY, size=assess(model, now).voters)
     problems = tuple(_finding_reasons(model, assess(model, now), now))
     defrag_step = current_defrag_step(model)
-    if defrag_step is not None and all(
-        reason.code is not Code.ALARM_NOSPACE for reason in problems
-    ):
-        yield defrag_step  # with a NOSPACE alarm, the alarm's finding already names this step
+    # The finding for a NOSPACE alarm already names the step of the defragmentation.
+    has_nospace_finding = any(reason.code is Code.ALARM_NOSPACE for reason in problems)
+    if defrag_step is not None and not has_nospace_finding:
+        yield defrag_step
     yield from problems
     yield from move_reasons(model)
     yield from _requested_change_reasons(model, now)
@@ -191,7 +198,9 @@ def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield how many members serve, what is wrong, and what the repair is waiting for."""
     health = assess(model, now)
     loss = quorum_loss_reasons(model, now)
-    yield from loss[:1]
+    quorum_lost_headline = loss[:1]  # both are empty while there is a quorum
+    reseed_waits = loss[1:]
+    yield from quorum_lost_headline
     yield _serving_count_reason(model, health, now)
     problems = (reason for reason in _finding_reasons(model, health, now) if reason not in loss)
     unreported_loss = () if health.serving else unreported_loss_reasons(model, now)
@@ -201,7 +210,7 @@ def _degraded_reasons(model: Model, now: float) -> Iterator[Reason]:
         *_membership_blockers(model, now),
     )
     waits = [
-        *loss[1:],
+        *reseed_waits,
         *_resource_shortage_reasons(model),
         *stray_kill_blockers(model, now),
         *unreported_loss,
@@ -225,7 +234,9 @@ def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
     change = model.record.change
     failure = model.membership.failure
     loss = quorum_loss_reasons(model, now)
-    yield from loss[:1]
+    quorum_lost_headline = loss[:1]  # both are empty while there is a quorum
+    reseed_waits = loss[1:]
+    yield from quorum_lost_headline
     if change is not None:
         member_name = change.member or f"member {change.id}"
         yield Reason(_CHANGE_CODES[change.kind], member=member_name, said=failure)
@@ -234,7 +245,8 @@ def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield _serving_count_reason(model, health, now)
     yield from move_reasons(model)
     yield from _requested_change_reasons(model, now)
-    yield from (*loss[1:], *_resource_shortage_reasons(model))
+    yield from reseed_waits
+    yield from _resource_shortage_reasons(model)
     yield from (reason for reason in _finding_reasons(model, health, now) if reason not in loss)
 
 
@@ -248,13 +260,14 @@ def _requested_change_reasons(model: Model, now: float) -> Iterator[Reason]:
         if member.leaving != BY_MOVE  # `move_reasons` reports those
     )
     for member in all_voters:
-        if member.renewal:
-            cause = LEAVING_EXPLANATIONS.get(member.renewal, member.renewal)
+        if restart_reason := member.renewal:
+            cause = LEAVING_EXPLANATIONS.get(restart_reason, restart_reason)
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=cause)
     yield from rollout_reasons(model, now)
     yield from pending_rollback_reasons(model, now)
     # A planned replacement needs one extra voter for a while.
-    if len(all_voters) > target_size + bool(leaving_voters(model.record)):
+    extra_voters_allowed = 1 if leaving_voters(model.record) else 0
+    if len(all_voters) > target_size + extra_voters_allowed:
         yield Reason(Code.MEMBERS_TOO_MANY, size=target_size)
 
 
@@ -271,6 +284,7 @@ def _serving_count_reason(model: Model, health: Assessment, now: float) -> Reaso
         "voters": health.voters,
     }
     if not health.serving:
+        # Members that reject this scheduler, or that it cannot reach, may still serve clients.
         refusing = sum(refuses_status(model, member) for member in voters(model.record))
         if refusing and has_quorum(len(health.agreeing) + refusing, health.voters):
             return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=health.voters)
@@ -351,7 +365,8 @@ def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the stage of the closure, followed by anything that is wrong with the members."""
     health = assess(model, now)
     closure = closure_reason(model, now)
-    yield from filter(None, [closure])
+    if closure is not None:
+        yield closure
     if not health.healthy:
         yield _serving_count_reason(model, health, now)
     yield from _resource_shortage_reasons(model)
@@ -365,7 +380,7 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
-        if blocker != newest_backup_reason(model):
+        if blocker != newest_backup_reason(model):  # that one is yielded at the end anyway
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
