@@ -29,10 +29,12 @@ def _check_deletion(model: Model, name: str) -> None:
     """Raise InvariantBroken if the backup `name` must not be deleted now."""
     catalogue = model.backups.catalogue
     record = model.record
+    # Each backup's name contains the hash of its framework's ID.
     if origin_in(name) != origin_of(record.framework_id):
         raise InvariantBroken("another framework's backup would be deleted")
     listed = () if catalogue is None else catalogue.backups
     own_backups = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]
+    # A snapshot of a former member (`leftover`) lacks the cluster's newer writes, so it is skipped.
     newest = next((backup for backup in own_backups if not backup.leftover), None)
     if newest is None:
         raise InvariantBroken("a backup would be deleted before a newer one was verified")
@@ -45,6 +47,7 @@ def _check_deletion(model: Model, name: str) -> None:
     to_delete = next((backup for backup in own_backups if backup.name == name), None)
     if to_delete is None:
         return  # the backup was never finished
+    # Each reseed or restore starts a generation.  The recent ones must keep their newest backup.
     later_generations = {
         backup.generation for backup in own_backups if backup.generation > to_delete.generation
     }

@@ -56,25 +56,26 @@ def check_executor_commands(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step` sends a forbidden executor command, or reseeds unsafely."""
     for command in step.commands:
         if isinstance(command, SendMessage):
-            executor_command = orders.decode(command.data)
-            restore = active_restore(step.model)
-            if isinstance(executor_command, ReseedOrder) and step.model.record.leftover_of_task(
-                executor_command.task_id
-            ):
-                if not isinstance(executor_command, Hold | MeasureCopy):
-                    raise InvariantBroken("a former member may only be stopped and measured")
-            elif isinstance(executor_command, ReseedOrder) and restore is not None:
-                check_restore_command(step.model, restore, executor_command)
-            elif isinstance(executor_command, ReseedOrder):
-                _check_reseed_command(step.model, executor_command)
-            elif isinstance(executor_command, Discard):
-                _check_discard(step.model, executor_command)
-            elif not isinstance(executor_command, HARMLESS_COMMANDS):
-                raise InvariantBroken(
-                    "a command of an unexpected kind would be sent to an executor"
-                )
+            _check_executor_command(step.model, orders.decode(command.data))
     _check_seed(before, step.model)
     _check_rollback(before, step.model)
+
+
+def _check_executor_command(model: Model, command: orders.Message) -> None:
+    """Raise InvariantBroken unless `command` is harmless, or passes the check for its kind."""
+    restore = active_restore(model)
+    if isinstance(command, ReseedOrder):
+        if model.record.leftover_of_task(command.task_id):
+            if not isinstance(command, Hold | MeasureCopy):
+                raise InvariantBroken("a former member may only be stopped and measured")
+        elif restore is not None:
+            check_restore_command(model, restore, command)
+        else:
+            _check_reseed_command(model, command)
+    elif isinstance(command, Discard):
+        _check_discard(model, command)
+    elif not isinstance(command, HARMLESS_COMMANDS):
+        raise InvariantBroken("a command of an unexpected kind would be sent to an executor")
 
 
 def _check_reseed_command(model: Model, command: ReseedOrder) -> None:
@@ -101,7 +102,8 @@ def _check_discard(model: Model, command: Discard) -> None:
     """Raise InvariantBroken if it is too early to delete the data that a reseed set aside."""
     if model.record.reseed is not None:
         raise InvariantBroken("data that was set aside would be deleted during a reseed")
-    if command.before and model.phase != "healthy":
+    deletes_files = bool(command.before)  # with 0, the command only lists them
+    if deletes_files and model.phase != "healthy":
         raise InvariantBroken(
             "data that was set aside would be deleted before the cluster is healthy"
         )
@@ -133,11 +135,13 @@ def _check_rollback(before: Model, after: Model) -> None:
     if reseed is None or not reseed.is_rollback or not before.store.loaded:
         return
     if previous is not None and previous.is_rollback:
-        return
+        return  # it began in an earlier step
     last_backup = after.backups.last
-    if last_backup is None or (last_backup.name, last_backup.cluster_id) != (
-        reseed.before,
-        after.record.cluster_id,
+    undo_backup_name = reseed.before
+    if (
+        last_backup is None
+        or last_backup.name != undo_backup_name
+        or last_backup.cluster_id != after.record.cluster_id
     ):
         raise InvariantBroken("a running cluster would be restored without an undo backup")
 
@@ -156,15 +160,12 @@ def _check_seed(before: Model, after: Model) -> None:
         if previous.stage is ReseedStage.SEEDING and previous.seed != reseed.seed:
             raise InvariantBroken("one generation would have two seed members")
         if previous.stage is ReseedStage.SEEDING:
-            return
+            return  # an earlier step saved this seed
     if not before.store.loaded:
         return  # the record was just loaded, so another scheduler chose this seed
     _check_seed_is_newest(after, reseed)
     may_serve = [name for name in _possible_voters(after.record) if not _cannot_serve(after, name)]
-    if reseed.proven and any(
-        2 * len(set(may_serve) & voters) > len(voters)
-        for voters in _voter_configurations(after.record)
-    ):
+    if reseed.proven and _are_a_majority(set(may_serve), after.record):
         raise InvariantBroken("the reseed is marked as proven, but the old quorum may still serve")
     for name in may_serve:
         if reseed.proven or (reseed.unproven and _is_unreachable(after, name)):
@@ -177,12 +178,9 @@ def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
 
     This does not apply if the operator chose the seed member, or if the seed comes from a backup.
     """
-    if (
-        reseed.cluster_was_serving
-        or reseed.member
-        or reseed.chosen is None
-        or reseed.point is not None
-    ):
+    named_by_operator = bool(reseed.member)
+    from_backup = reseed.cluster_was_serving or reseed.point is not None
+    if named_by_operator or from_backup or reseed.chosen is None:
         return
     for member in model.record.members:
         report = model.reports.get(member.tasks[-1].id) if member.tasks else None
@@ -204,6 +202,11 @@ def _task_is_running(model: Model, member: Member) -> bool:
     """Return whether Mesos reports the member's latest task as running."""
     status = model.tasks.get(member.tasks[-1].id)
     return status is not None and status.state is TaskState.RUNNING
+
+
+def _are_a_majority(names: set[str], record: Record) -> bool:
+    """Return whether `names` are a majority of any set of voters that may be in force in etcd."""
+    return any(2 * len(names & voters) > len(voters) for voters in _voter_configurations(record))
 
 
 def _possible_voters(record: Record) -> set[str]:

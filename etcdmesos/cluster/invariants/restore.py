@@ -32,22 +32,26 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
     A member may restart with its own data, but not while a restore prepares its seed.
     """
     restore = record.restore
-    if spec.data_from:
+    restarts_with_data = bool(spec.data_from)
+    if restarts_with_data:
         if restore is not None and restore.stage not in (RestoreStage.FAILED, RestoreStage.SEEDING):
             raise InvariantBroken("a member would restart with its data during a restore")
         return
     if restore is None:
-        if member.initial_state == "new" and record.served:
+        bootstraps = member.initial_state == "new"
+        if bootstraps and record.served:
             raise InvariantBroken(
                 "a cluster that has served would be bootstrapped again without data"
             )
+        # The data is to be restored or adopted, or an earlier cluster with this name has left some.
         expects_data = record.starts_from is not Origin.EMPTY or record.unended_backups
-        if member.initial_state == "new" and expects_data:
+        if bootstraps and expects_data:
             raise InvariantBroken("an empty cluster would replace the expected cluster")
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
         raise InvariantBroken("a restore must be saved first, and must launch only one member")
-    if not spec.restores or (spec.generation, member.generation) != (restore.generation,) * 2:
+    same_generation = spec.generation == member.generation == restore.generation
+    if not spec.restores or not same_generation:
         raise InvariantBroken("a member would be launched empty instead of from the backup")
 
 
@@ -65,13 +69,12 @@ def _check_restore_start(before: Record, model: Model) -> None:
             for member in record.lost_members
             if member.tasks and not model.has_exited(member)
         ]
-        if record.restore.stage is not RestoreStage.FAILED and (
-            alive or before.epoch != record.epoch
-        ):
+        just_took_over = before.epoch != record.epoch
+        if record.restore.stage is not RestoreStage.FAILED and (alive or just_took_over):
             raise InvariantBroken(
                 f"a restore would start while {', '.join(alive) or 'others'} may be alive"
             )
-    generation = record.restore.generation
+    generation = record.restore.generation  # 0 before the first attempt
     if generation and generation <= record.generation:
         raise InvariantBroken("a restore attempt would not use a new generation")
 

@@ -80,6 +80,7 @@ def check_invariants(before: Model, step: Step[Model, Record]) -> None:
     _check_reconfiguration(step)
     _check_defragmentation(step)
     _check_launches(before, step)
+    _check_member_limits(before, step)
     _check_volumes(step)
     check_executor_commands(before, step)
     check_backups(step)
@@ -113,19 +114,15 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     killed_ids |= {
         command.executor_id for command in step.commands if isinstance(command, Shutdown)
     }
-    if (
-        not killed_ids
-        or record.uninstalling
-        or not record.served
-        or record.reseed
-        or record.restore
-    ):
+    if not killed_ids:
         return
+    if record.uninstalling or not record.served or record.reseed or record.restore:
+        return  # the cluster is being removed, bootstrapped or replaced
     serving_ids = _serving_voter_ids(model)
     newly_killed = (
         task_id
         for task_id in killed_ids - before.pending_kills.keys()
-        if task_id not in model.etcd_down
+        if task_id not in model.etcd_down  # its etcd does not run anyway
     )
     for member in filter(None, map(record.member_of_task, newly_killed)):
         if READS_ONLY in member.launch_config:
@@ -137,7 +134,9 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
         others_serve = all(
             voter.id in serving_ids and not model.is_being_killed(voter) for voter in others
         )
-        if not (member.renewal and others_serve and has_quorum(len(others), len(others) + 1)):
+        restart_planned = bool(member.renewal)
+        others_are_a_quorum = has_quorum(len(others), len(others) + 1)
+        if not (restart_planned and others_serve and others_are_a_quorum):
             raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
 
 
@@ -148,6 +147,7 @@ def _check_volumes(step: Step[Model, Record]) -> None:
     protected |= {leftover.name for leftover in record.leftovers if not leftover.released}
     for command in step.commands:
         if isinstance(command, DestroyVolumes):
+            # A volume's ID begins with the name of its member.
             owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
             if owners & protected and not record.uninstalling:
                 raise InvariantBroken("the volume of a member in the record would be destroyed")
@@ -222,15 +222,13 @@ def _serving_voter_ids(model: Model) -> set[str]:
         if view.failing_since is None and not is_stale and serves(model.record, health):
             ids_by_leader.setdefault((health.leader, health.term), set()).add(health.member_id)
     largest_group = max(ids_by_leader.values(), key=len, default=set())
-    return (
-        largest_group - corrupt_ids
-        if has_quorum(len(largest_group), len(voters(model.record)))
-        else set()
-    )
+    if not has_quorum(len(largest_group), len(voters(model.record))):
+        return set()
+    return largest_group - corrupt_ids
 
 
 def _check_launches(before: Model, step: Step[Model, Record]) -> None:
-    """Raise InvariantBroken if `step` launches a task unsafely, or exceeds a limit on members."""
+    """Raise InvariantBroken if `step` launches a task twice, unsaved, or on the wrong data."""
     launched = [
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
@@ -239,9 +237,10 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     for task in launched:
         if step.model.record.leftover_of_task(task.id) is not None:
             spec = MemberSpec.from_json(task.data)
-            if not (spec.restores and spec.data_from) or before.record.member_or_leftover_of_task(
-                task.id
-            ):
+            # A former member's task must be new, and must take over the data without starting etcd.
+            # With `restores`, the executor waits for a restore instead of starting it.
+            only_keeps_data = spec.restores and spec.data_from
+            if not only_keeps_data or before.record.member_or_leftover_of_task(task.id):
                 raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
             continue
         # If the previous record was not loaded, it was never saved, so its tasks were not launched.
@@ -250,6 +249,10 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
         if step.save is not None and step.save.member_of_task(task.id) is None:
             raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
         _check_task_data(before, step.model, task)
+
+
+def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
+    """Raise InvariantBroken if the record has too many members, in total or on one agent."""
     record = step.model.record
     settings = step.model.settings
     # One extra member is allowed during a replacement.  While an external member joins, the member
@@ -257,9 +260,8 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     external_is_joining = any(
         member.outside is not None and member.role is Role.LEARNER for member in record.members
     )
-    max_members = record.target_size + (
-        external_is_joining or any(member.leaving for member in record.members)
-    )
+    replacing = external_is_joining or any(member.leaving for member in record.members)
+    max_members = record.target_size + (1 if replacing else 0)
     # An abandoned restore puts back the members that it was going to replace.
     previous_members = before.record.members or before.record.lost_members
     if before.store.loaded and len(record.members) > max(max_members, len(previous_members)):
@@ -297,7 +299,7 @@ def _check_task_data(before: Model, after: Model, task: Task) -> None:
 def _check_counters(before: Record, after: Record) -> None:
     """Raise InvariantBroken if a member's number is used twice, or a counter decreases."""
     if before.epoch != after.epoch:
-        return
+        return  # this step is a takeover
     known_names = {member.name for member in (*before.members, *before.lost_members)}
     for member in after.members:
         is_new_on_mesos = member.outside is None and member.name not in known_names

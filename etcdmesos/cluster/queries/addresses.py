@@ -14,7 +14,8 @@ from etcdmesos.cluster.state.record import Member
 
 
 def is_readdressed(model: Model, member: Member) -> bool:
-    """Return whether an executor has found the member's data at another address."""
+    """Return whether an executor has found the member's data on a machine with a new address."""
+    # `address` is where the task runs now, and `host` is the address in etcd's member list.
     if member.address == member.host or READS_ONLY in member.launch_config:
         return False
     status = model.tasks.get(member.tasks[-1].id)
@@ -29,7 +30,8 @@ def readdressed_names(model: Model) -> frozenset[str]:
 def found_by_name_only(member: Member) -> bool:
     """Return whether the member's last task may have run on another machine of the same name.
 
-    Such a task cannot prove that the data is gone.
+    Such a task cannot prove that the data is gone.  It ran at a new address, and the member has no
+    persistent volume that would identify the machine.
     """
     return bool(member.tasks[-1].new_address) and not member.volume
 

@@ -7,17 +7,18 @@ from etcdmesos.cluster.state.model import Model
 
 
 def all_voters_agree(model: Model) -> bool:
-    """Return whether all voters have agreed since the alarm was raised.
+    """Return whether the data of all voters has matched since the CORRUPT alarm was raised.
 
-    A voter that sent no hash may be the corrupt member.
+    A majority is not enough, because a voter that sent no hash may be the corrupt member.
     """
     hashes = model.comparison.last_result.hashes
     return majority_agrees(model) and all(voter.name in hashes for voter in voters(model.record))
 
 
 def majority_agrees(model: Model) -> bool:
-    """Return whether a majority has agreed since the alarm was raised, and no member differed."""
+    """Return whether a majority's data has matched since the CORRUPT alarm, and none differed."""
     view = model.comparison
-    recent = view.last_result_started_at >= view.repair_state_changed_at
-    differs = any(model.record.member(name) for name in view.last_result.differing)
-    return recent and view.last_result.agreed is not None and not differs
+    # The repair state changes whenever the alarms or the serving voters do.
+    is_recent = view.last_result_started_at >= view.repair_state_changed_at
+    current_member_differs = any(model.record.member(name) for name in view.last_result.differing)
+    return is_recent and view.last_result.agreed is not None and not current_member_differs

@@ -13,14 +13,14 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
 def busy_with_data(model: Model, member: Member) -> bool:
-    """Return whether `member` reads or rewrites its whole database, which explains its silence.
+    """Return whether `member` loads or defragments its whole database, which explains its silence.
 
     A member that reports its own defragmentation is not silent, so it does not count.
     """
     reachable = not any(task.id in model.unreachable_since for task in member.tasks)
-    rewrites = reachable and _defragmented_by_us(model, member)
+    defragments = reachable and _defragmented_by_us(model, member)
     loads = any(map(may_load_data, statuses(model, member))) and down_reason(model, member) is None
-    return rewrites or loads
+    return defragments or loads
 
 
 def defragmenting(model: Model, member: Member) -> bool:
@@ -30,6 +30,7 @@ def defragmenting(model: Model, member: Member) -> bool:
 
 
 def _defragmented_by_us(model: Model, member: Member) -> bool:
+    """Return whether this scheduler has asked `member` to defragment, and has no answer yet."""
     command = model.under_way(Defragment)
     return command is not None and command.member == member.name
 
@@ -53,6 +54,7 @@ def may_load_data(status: TaskStatus) -> bool:
 
     After a takeover, the master repeats a task's status without the executor's details.
     """
+    # A status that the master generates has neither a UUID nor data.
     from_master = status.state is TaskState.RUNNING and not (status.uuid or status.data)
     return loads_data(status) or (from_master and status.healthy is False)
 

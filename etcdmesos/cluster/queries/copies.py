@@ -50,8 +50,10 @@ def revision_in(model: Model, member: Member, cluster_id: str) -> int:
 
 def copy_of_member(model: Model, member: Member) -> Copy:
     """Return the copy that `member` holds."""
-    record, report = model.record, last_report(model, member)
+    record = model.record
+    report = last_report(model, member)
     revision = revision_in(model, member, record.cluster_id)
+    # If a reseed restores a backup, the reported snapshot may be that backup, not the member's own.
     uses_own_data = record.reseed is not None and record.reseed.point is None
     if uses_own_data and report and report.snapshot and report.cluster_id == record.cluster_id:
         revision = max(revision, report.snapshot.committed)
@@ -70,16 +72,17 @@ def copies_of_strays(model: Model) -> Iterator[Copy]:
             yield Copy(holder=task_id, revision=report.revision, path=report.sandbox)
 
 
-_UNREAD = Catalogue(read_at=0.0)
+_EMPTY_CATALOGUE = Catalogue(read_at=0.0)
 
 
 def installation(model: Model) -> Installation:
     """Return the index of this framework's complete backups."""
-    return _installation(model.backups.catalogue or _UNREAD, model.record.framework_id)
+    return _installation(model.backups.catalogue or _EMPTY_CATALOGUE, model.record.framework_id)
 
 
 @memoised
 def _installation(catalogue: Catalogue, framework_id: str) -> Installation:
+    """Index the backups of the framework `framework_id` in `catalogue`."""
     return Installation(catalogue, origin_of(framework_id))
 
 
@@ -102,14 +105,17 @@ def base_backups(model: Model) -> Iterator[Manifest]:
 
 
 def backup_of(model: Model, leftover: Leftover) -> str:
-    """Return the name of the backup with the data of `leftover`, or "" if the target has none."""
-    lost = model.backups.catalogue and leftover.backup not in installation(model).by_name
-    return "" if lost else leftover.backup
+    """Return the name of the backup with a former member's data, or "" if the target has none.
+
+    The saved name is trusted until the target has been listed.
+    """
+    lost_at_target = model.backups.catalogue and leftover.backup not in installation(model).by_name
+    return "" if lost_at_target else leftover.backup
 
 
 def drills(model: Model) -> Mapping[str, Drill]:
     """Return the results of the restore drills, by backup name."""
-    return (model.backups.catalogue or _UNREAD).drills
+    return (model.backups.catalogue or _EMPTY_CATALOGUE).drills
 
 
 def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | None:
@@ -129,10 +135,13 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
 def log_holders(model: Model) -> set[str]:
     """Return the backups whose folders may have the newest segments of the change log.
 
-    The second newest backup keeps these segments until the follower has copied them.
+    Normally that is the backup whose folder the log is being written to.  While no folder is open,
+    it is the two newest backups: the older one keeps these segments until they have been copied.
     """
-    base = model.follower.base
-    return {backup.name for backup in current_backups(model)[:2]} if base is None else {base.name}
+    backup_with_open_log = model.follower.base
+    if backup_with_open_log is None:
+        return {backup.name for backup in current_backups(model)[:2]}
+    return {backup_with_open_log.name}
 
 
 def older_logs(model: Model) -> Mapping[str, Coverage]:
@@ -142,20 +151,25 @@ def older_logs(model: Model) -> Mapping[str, Coverage]:
 
 @memoised
 def _older_logs(index: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> dict[str, Coverage]:
+    """Return, by cluster ID, the revisions that the backups in `index` and their `logs` cover."""
     return coverage(index.backups, logs, index.failed)
 
 
 def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
-    """Return the cluster's change log runs in the folder that the follower still writes to."""
-    base = model.follower.base
-    matches = base and base.cluster_id == cluster_id and base.name in installation(model).by_name
-    return model.follower.runs if matches else ()
+    """Return the cluster's ranges of revisions in the change log folder that is being written.
+
+    The folder belongs to a backup, and counts only while the target lists that backup.
+    """
+    backup = model.follower.base
+    if backup and backup.cluster_id == cluster_id and backup.name in installation(model).by_name:
+        return model.follower.runs
+    return ()
 
 
 def stored_log(model: Model) -> list[Extent]:
-    """Return the known runs of the current cluster's change log at the backup target.
+    """Return the known ranges of revisions in the current cluster's change log at the target.
 
-    The newest folders are listed first, so only older runs can be missing.
+    The newest folders are listed first, so only older ranges can be missing.
     """
     older = older_logs(model).get(model.record.cluster_id)
     return [*(older.runs if older else ()), *open_log(model, model.record.cluster_id)]
@@ -163,9 +177,10 @@ def stored_log(model: Model) -> list[Extent]:
 
 def log_end(model: Model) -> int:
     """Return the current cluster's newest revision in the change log, stored or not, or 0."""
-    follower = model.follower
-    tail = follower.tail if follower.cluster_id == model.record.cluster_id else None
-    return max([tail.last if tail else 0, *(run.last for run in stored_log(model))])
+    log_reader = model.follower
+    tail = log_reader.tail if log_reader.cluster_id == model.record.cluster_id else None
+    newest_in_memory = tail.last if tail else 0
+    return max([newest_in_memory, *(run.last for run in stored_log(model))])
 
 
 def newest_kept_revision(model: Model) -> int:
@@ -175,7 +190,6 @@ def newest_kept_revision(model: Model) -> int:
     """
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
-    kept = [copy_of_member(model, member).revision for member in members if not member.data_gone]
-    return max(
-        [*kept, last_reachable_revision(stored_log(model), backup.revision) if backup else 0]
-    )
+    on_members = [copy_of_member(model, m).revision for m in members if not m.data_gone]
+    at_target = last_reachable_revision(stored_log(model), backup.revision) if backup else 0
+    return max([*on_members, at_target])

@@ -16,8 +16,12 @@ from etcdmesos.protocol.orders import CertificateReport
 
 
 def certificate_view(model: Model, member: Member) -> CertificateView | None:
-    """Return what is known about the member's certificates, or None if no executor has any."""
-    if not member.tasks or not (member.scheme == "https" or member.certified):
+    """Return what is known about the member's certificates, or None if no executor has any.
+
+    What was learned before the last takeover (in another epoch) is ignored.
+    """
+    has_certificate = member.scheme == "https" or member.certified
+    if not member.tasks or not has_certificate:
         return None
     status = model.tasks.get(member.tasks[-1].id)
     if status is None or status.dead:
@@ -51,11 +55,13 @@ def expired_at(model: Model, member: Member, now: float) -> float | None:
 
     The agent's clock, this scheduler's clock and a failed probe must all agree.
     """
-    report, view = certificate_report(model, member), model.member_view(member.name)
-    if report is None or not (view.refusal or view.failing_since is not None):
+    report = certificate_report(model, member)
+    view = model.member_view(member.name)
+    probe_failed = view.refusal or view.failing_since is not None
+    if report is None or not probe_failed:
         return None
-    until = report.expiry.usable_until
-    return until if until < min(report.clock, model.unix_time(now)) else None
+    expires_at = report.expiry.usable_until
+    return expires_at if expires_at < min(report.clock, model.unix_time(now)) else None
 
 
 def expired_voters(model: Model, now: float) -> tuple[Member, ...]:
@@ -74,22 +80,25 @@ def may_serve_unseen(model: Model, member: Member, now: float) -> bool:
         or expired_at(model, member, now) is not None
     ):
         return False
-    healthy = any(s.state is TaskState.RUNNING and s.healthy for s in statuses(model, member))
-    silent = model.member_view(member.name).failing_since is not None
-    return healthy or not (silent or is_starting(model, member))
+    if any(s.state is TaskState.RUNNING and s.healthy for s in statuses(model, member)):
+        return True  # its executor sees it serve
+    # Without a failed probe, nothing shows that a started member does not serve.
+    probe_failed = model.member_view(member.name).failing_since is not None
+    return not probe_failed and not is_starting(model, member)
 
 
 def is_starting(model: Model, member: Member) -> bool:
     """Return whether the member has a new task, whose executor has not seen it serve yet."""
     status = model.tasks.get(member.tasks[-1].id) if member.tasks else None
     if status is None:
-        return member.name in model.restarts
+        return member.name in model.restarts  # just restarted, and Mesos has not reported yet
     return status.state in (TaskState.STAGING, TaskState.STARTING)
 
 
 def locked_out(model: Model, now: float) -> bool:
     """Return whether expired certificates leave no voter to which a client could connect."""
     expired = expired_voters(model, now)
+    # A member whose scheme is http still accepts clients without TLS.
     if not expired or any(member.scheme == "http" for member in expired):
         return False
     return not any(

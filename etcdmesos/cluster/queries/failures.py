@@ -35,6 +35,7 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         if absent_for >= timeout and launch_blocker(model) is None:
             return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=timeout)
         return None
+    # The member has not served as a voter yet.  Both Mesos and the probes must have lost it.
     unreachable_for = [
         now - at for t in member.tasks if (at := model.unreachable_since.get(t.id)) is not None
     ]
@@ -57,8 +58,9 @@ def replaced_at(model: Model, member: Member, now: float) -> float | None:
     if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
         return None
     dead = model.has_exited(member)
-    at = since + (model.settings.member_timeout if dead else _absence_timeout(model, member))
-    return at if reason_to_replace(model, member, at + 1) else None
+    due_at = since + (model.settings.member_timeout if dead else _absence_timeout(model, member))
+    # Look one second past the timeout, to see whether anything else would prevent the replacement.
+    return due_at if reason_to_replace(model, member, due_at + 1) else None
 
 
 def _late_to_start(model: Model, member: Member, now: float) -> bool:
@@ -70,10 +72,12 @@ def _late_to_start(model: Model, member: Member, now: float) -> bool:
     ):
         return False  # its executor sees it serve before we do
     restart = model.restarts.get(member.name)
-    since = max(model.start_attempt_since, restart.restarted_at if restart is not None else 0.0)
+    restarted_at = restart.restarted_at if restart is not None else 0.0
+    started_at = max(model.start_attempt_since, restarted_at)
     # A member cannot join without a quorum, so it gets extra time after quorum returns.
-    could_join = now - model.disconnected_since.get(member.name, now) >= model.settings.watch_gap
-    return could_join and now >= since + model.settings.bootstrap_limit
+    absent_from_quorum_for = now - model.disconnected_since.get(member.name, now)
+    had_time_to_join = absent_from_quorum_for >= model.settings.watch_gap
+    return had_time_to_join and now >= started_at + model.settings.bootstrap_limit
 
 
 def _absence_timeout(model: Model, member: Member) -> float:
@@ -88,7 +92,7 @@ def _absence_timeout(model: Model, member: Member) -> float:
         timeout = min(2 * settings.probe_patience, timeout)
     elif busy_with_data(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
-    # The voter's last successful probe is valid for this long.
+    # Never replace a voter while its last successful probe is still valid.
     return max(timeout, FRESH_INTERVALS * settings.probe_interval)
 
 

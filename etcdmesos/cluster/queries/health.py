@@ -48,7 +48,8 @@ class Assessment:
 def serves(record: Record, health: MemberHealth) -> bool:
     """Return whether `health` comes from a serving voter of this cluster.
 
-    Another cluster may have taken over the member's address.
+    Another cluster may have taken over the member's address, so the cluster IDs are compared.  Any
+    ID is accepted until the record has one.
     """
     return health.serving_voter and record.cluster_id in ("", health.cluster_id)
 
@@ -57,12 +58,13 @@ def serves(record: Record, health: MemberHealth) -> bool:
 def assess(model: Model, now: float) -> Assessment:
     """Return the cluster's health at `now`, from the probes that are still valid."""
     record = model.record
-    config, expired = voters(record), expired_voters(model, now)
+    all_voters = voters(record)
+    expired = expired_voters(model, now)
     fresh = {
         m.name: view
-        for m in config
+        for m in all_voters
         if (view := fresh_view(model, m, now)) is not None
-        and not _stopped(model, m)
+        and not _stopped_for_reseed(model, m)
         and m not in expired
     }
     answers = {
@@ -70,21 +72,26 @@ def assess(model: Model, now: float) -> Assessment:
         for name, view in fresh.items()
         if (latest := view.latest) is not None and serves(record, latest)
     }
+    # Find the largest group of voters that agree on the cluster, the leader and the term.
     leader_views = {
         name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
     }
     votes = list(leader_views.values())
     # Sorted, so that a tie cannot depend on the order in which probes came back.
-    common = max(sorted(set(votes)), key=votes.count, default=None)
-    agreeing = tuple(name for name, answer in leader_views.items() if answer == common)
-    serving = bool(config) and has_quorum(len(agreeing), len(config)) and progressing(model, now)
+    most_common = max(sorted(set(votes)), key=votes.count, default=None)
+    agreeing = tuple(name for name, answer in leader_views.items() if answer == most_common)
+    quorum_agrees = bool(all_voters) and has_quorum(len(agreeing), len(all_voters))
+    serving = quorum_agrees and progressing(model, now)
     if record.reseed is not None and record.reseed.is_rollback:
         serving = False  # its members are being stopped, so their earlier answers are void
-    intact = not any(member.corrupt for member in config)
-    complete = intact and len(agreeing) == len(config) >= record.target_size
+    leader = ""
+    if serving and most_common is not None:
+        _cluster_id, leader, _term = most_common
+    intact = not any(member.corrupt for member in all_voters)
+    complete = intact and len(agreeing) == len(all_voters) >= record.target_size
     return Assessment(
-        voters=len(config),
-        leader=common[1] if serving and common is not None else "",
+        voters=len(all_voters),
+        leader=leader,
         agreeing=agreeing,
         serving=serving,
         healthy=serving and complete and all(_stable(fresh[name]) for name in agreeing),
@@ -92,7 +99,7 @@ def assess(model: Model, now: float) -> Assessment:
     )
 
 
-def _stopped(model: Model, member: Member) -> bool:
+def _stopped_for_reseed(model: Model, member: Member) -> bool:
     """Return whether the member is stopped for the current reseed, which voids its last probe."""
     reseed, report = model.record.reseed, last_report(model, member)
     if reseed is None or report is None or report.generation != reseed.generation:
@@ -106,7 +113,8 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
     This is not an outage.  It happens when the scheduler has just started or was suspended, or has
     answers from before and after a change.
     """
-    if health.serving or model.quorum_watch is not None:
+    quorum_known_lost = model.quorum_watch is not None
+    if health.serving or quorum_known_lost:
         return False
     if _answers_lag(model, now):
         return True
@@ -114,7 +122,10 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
     unprobed = sum(not probed_recently(model, member, now) for member in alive)
     if not has_quorum(len(health.agreeing) + unprobed, health.voters):
         return False
-    return unprobed > 0 or (model.write_probe.failing_since is None and not progressing(model, now))
+    if unprobed > 0:
+        return True
+    # A quorum agrees on a leader.  The write probe has neither failed nor recently succeeded.
+    return model.write_probe.failing_since is None and not progressing(model, now)
 
 
 def _answers_lag(model: Model, now: float) -> bool:
@@ -131,7 +142,10 @@ def _answers_lag(model: Model, now: float) -> bool:
 
 
 def electing(model: Model, now: float) -> bool:
-    """Return whether enough voters answer to elect a leader.  A short election is no outage."""
+    """Return whether enough voters answer to elect a leader, and quorum does not count as lost yet.
+
+    A short election is no outage.
+    """
     config = voters(model.record)
     answering = sum(fresh_view(model, member, now) is not None for member in config)
     return model.quorum_watch is None and has_quorum(answering, len(config))
@@ -180,13 +194,14 @@ def _stable(view: MemberView) -> bool:
 
 def progressing(model: Model, now: float) -> bool:
     """Return whether a quorum recently committed a write, and any failures since are brief."""
-    progress, settings = model.write_probe, model.settings
-    if progress.committed_at is None or progress.committed_at <= progress.quorum_lost_at:
+    probe = model.write_probe
+    settings = model.settings
+    # A write from before too many members exited says nothing about the present.
+    if probe.committed_at is None or probe.committed_at <= probe.quorum_lost_at:
         return False
-    if now - progress.committed_at > FRESH_INTERVALS * settings.probe_interval:
+    if now - probe.committed_at > FRESH_INTERVALS * settings.probe_interval:
         return False
-    failing = progress.failing_since
-    return failing is None or now - failing <= settings.probe_patience
+    return probe.failing_since is None or now - probe.failing_since <= settings.probe_patience
 
 
 def detection_seconds(model: Model) -> float:
@@ -199,9 +214,13 @@ def writes_stopped_at(model: Model, now: float) -> float:
 
     If a scheduler was probing then, this is the time of the last successful probe.
     """
-    made_at, last = model.write_probe.committed_at, model.availability
+    last_write_at = model.write_probe.committed_at
+    availability = model.availability
     if model.record.quorum_lost_at:
+        # Convert the saved Unix time to the controller's clock.
         return min(now, model.record.quorum_lost_at - model.settings.wall_clock)
-    if last.state is State.DOWN:
-        return max(last.since, made_at or last.since)
-    return made_at if made_at is not None and now - made_at <= detection_seconds(model) else now
+    if availability.state is State.DOWN:
+        return max(availability.since, last_write_at or availability.since)
+    if last_write_at is not None and now - last_write_at <= detection_seconds(model):
+        return last_write_at
+    return now  # no probe shows when the outage began

@@ -22,31 +22,34 @@ def kept_data_hosts(model: Model) -> dict[str, str]:
 
 def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
     """Return the former members whose data keeps a new member off a suitable agent."""
-    crowded = [
+    on_full_agents = [
         (name, agent)
         for agent, names in model.offer_search.blocked_by_former_members.items()
         for name in names
     ]
     if out_of_capacity(model, now):
-        # An agent that has nothing left makes no offers.
-        crowded += [
+        # An agent that has nothing left makes no offers, so no offer has ruled it out.
+        on_full_agents += [
             (name, agent)
             for name, agent in running_leftovers(model)
             if agent not in model.offer_search.ruled_out
         ]
-    kept = kept_data_hosts(model).keys() - {x.name for x in model.record.leftovers if x.released}
+    already_freed = {leftover.name for leftover in model.record.leftovers if leftover.released}
+    kept = kept_data_hosts(model).keys() - already_freed
+    # Freeing an agent that already runs a member would not help.
     occupied = _agents_of_members(model)
-    return tuple(sorted(kept & {name for name, agent in crowded if agent not in occupied}))
+    return tuple(sorted(kept & {name for name, agent in on_full_agents if agent not in occupied}))
 
 
 def out_of_capacity(model: Model, now: float) -> bool:
     """Return whether a new member still has no agent after all agents had time to make offers."""
     since = model.offer_search.room_wanted_since
-    return since is not None and now >= since + 2 * model.settings.refuse
+    offer_interval = model.settings.refuse  # Mesos repeats a declined offer after this time
+    return since is not None and now >= since + 2 * offer_interval
 
 
 def running_leftovers(model: Model) -> list[tuple[str, str]]:
-    """Return (name, agent ID) for each leftover whose task uses resources."""
+    """Return (name, agent ID) for each former member whose task still runs to keep its data."""
     kept = (leftover for leftover in model.record.leftovers if not leftover.released)
     return [
         (leftover.name, leftover.task.agent_id) for leftover in kept if is_running(model, leftover)
@@ -55,12 +58,14 @@ def running_leftovers(model: Model) -> list[tuple[str, str]]:
 
 def _agents_of_members(model: Model) -> set[str]:
     """Return the agents that cannot take a new member because they already run a member."""
-    single = model.settings.single_instance_per_agent
-    return {member.agent_id for member in model.record.members if single}
+    if not model.settings.single_instance_per_agent:
+        return set()
+    return {member.agent_id for member in model.record.members}
 
 
 def returned_data(model: Model, now: float) -> tuple[str, ...]:
     """Return the lost members whose volumes are offered again, and leave a restore no room."""
+    # These members date from before the record was lost, so only their offered volumes show them.
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}

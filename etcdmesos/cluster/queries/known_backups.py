@@ -21,45 +21,53 @@ from etcdmesos.cluster.state.target_notes import notes_of
 
 
 def missing_backups(model: Model) -> str:
-    """Describe the known backups that the last list lacks, or return "" if it lacks none.
+    """Describe the known backups that the target's last list lacks, or return "" if it lacks none.
 
-    Such a target is unreadable, not empty.  That ends when the backups return, or when a quorum
-    gives a new backup, which has all of their writes.
+    Such a target counts as unreadable, not as empty.  That ends when the backups return, or when a
+    new backup is taken with a quorum, because that has all of their writes.
     """
     catalogue = model.backups.catalogue
     if catalogue is None:
         return ""
     notes = notes_of(model.record)
+    # A rebuilt record does not know which backups to expect.
     if notes.backups_unknown and not newest_with_quorum(model):
         return f"if this cluster had a backup, it {MISSING}"
     return f"{notes.newest_backup} {MISSING}" if catalogue.lacks(notes.newest_backup) else ""
 
 
 def newest_with_quorum(model: Model) -> str:
-    """Return the name of the newest listed backup that is not a survivor's snapshot, or ""."""
+    """Return the name of the newest listed backup that was taken with a quorum, or "" if none."""
     return next((backup.name for backup in backups(model) if not backup.survivor), "")
 
 
 def lineage_backups(model: Model) -> tuple[Manifest, ...]:
-    """Return this framework's backups, and those of the namesake that it was restored from."""
+    """Return this framework's backups, and those of the framework that it was restored from.
+
+    The earlier framework counts only if it had the same name.
+    """
     catalogue, record = model.backups.catalogue, model.record
     if catalogue is None:
         return ()
-    origins = origin_of(record.framework_id), origin_in(ancestor(record))
-    return _owned(catalogue, record.framework_name, origins)
+    # Each backup's name contains the hash of its framework's ID.
+    id_hashes = origin_of(record.framework_id), origin_in(ancestor(record))
+    return _backups_of_frameworks(catalogue, record.framework_name, id_hashes)
 
 
 @memoised
-def _owned(catalogue: Catalogue, owner: str, origins: tuple[str, ...]) -> tuple[Manifest, ...]:
-    owned = (backup for backup in catalogue.backups if backup.framework == owner)
-    return tuple(backup for backup in owned if origin_in(backup.name) in origins)
+def _backups_of_frameworks(
+    catalogue: Catalogue, framework_name: str, id_hashes: tuple[str, ...]
+) -> tuple[Manifest, ...]:
+    """Return the backups of the frameworks with this name and one of these hashed IDs."""
+    same_name = (backup for backup in catalogue.backups if backup.framework == framework_name)
+    return tuple(backup for backup in same_name if origin_in(backup.name) in id_hashes)
 
 
 def ancestor(record: Record) -> str:
     """Return the backup of another framework that this cluster was restored from, or ""."""
-    own = origin_of(record.framework_id)
-    names = map(restored_backup, reversed(record.restores))
-    return next((name for name in names if name and origin_in(name) != own), "")
+    own_id_hash = origin_of(record.framework_id)
+    newest_first = map(restored_backup, reversed(record.restores))
+    return next((name for name in newest_first if name and origin_in(name) != own_id_hash), "")
 
 
 def restored_backup(recovery: CompletedReseed | CompletedRestore) -> str:

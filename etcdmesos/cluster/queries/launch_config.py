@@ -47,6 +47,8 @@ def current_launch_config(record: Record, settings: Settings) -> dict[str, str]:
         settings, etcd_options(record, settings), launch_tls_mode(record, settings)
     )
     if _has_external_tls_peer(record):
+        # An external member's certificate does not identify it as a member, so a member that is
+        # launched now must accept any peer of the CA.
         config["authority"] += " for any peer"
     return config
 
@@ -58,7 +60,7 @@ def _launch_config(settings: Settings, options: Sequence[str], tls: str = "") ->
         "cpus": f"{settings.cpus:g}",
         "mem": f"{settings.memory:g}",
         "disk": f"{settings.disk:g}",
-        "volume": _volume(settings),
+        "volume": _volume_entry(settings),
         "quota-backend-bytes": str(settings.quota_bytes),
         "options": " ".join(sorted(options)),
         "user": settings.task_user,
@@ -81,12 +83,16 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     for framework in master_state.frameworks:
         for listed in (*framework.tasks, *framework.completed):
             if (framework.id, listed.id) == (model.record.framework_id, task.id):
-                overhead = {
+                # A launch config includes the executor's share, and excludes the volume.
+                corrections = {
                     "cpus": settings.executor_cpus,
                     "mem": settings.executor_memory,
                     "disk": -member.volume,
                 }
-                amounts = {n: f"{amount + overhead[n]:g}" for n, amount in listed.amounts.items()}
+                amounts = {
+                    name: f"{amount + corrections[name]:g}"
+                    for name, amount in listed.amounts.items()
+                }
                 user = listed.user or framework.user
                 return {**amounts, "user": user} if user else amounts
     return {}
@@ -96,8 +102,8 @@ def awaiting_launch_config(model: Model) -> list[Member]:
     """Return the members whose launch config is unknown until the master's state is read."""
     if model.mesos.master_state is not None:
         return []
-    members = (m for m in model.record.members if m.outside is None and m.tasks)
-    return [m for m in members if not m.launch_config]
+    launched_on_mesos = (m for m in model.record.members if m.outside is None and m.tasks)
+    return [m for m in launched_on_mesos if not m.launch_config]
 
 
 def program_versions(artifacts: Artifacts) -> dict[str, str]:
@@ -106,7 +112,8 @@ def program_versions(artifacts: Artifacts) -> dict[str, str]:
     return {"etcd": etcd, "executor": _executor_hash(artifacts)}
 
 
-def _volume(settings: Settings) -> str:
+def _volume_entry(settings: Settings) -> str:
+    """Return the launch config's entry for the volume: its size and type, or "" without one."""
     volumes = settings.volumes
     return f"{volumes.size:g} {volumes.type.value}" if volumes is not None else ""
 
@@ -141,11 +148,13 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
         changed.append("it has loaded the CA certificates of another scheduler")
     if role := foreign_volume_role(member, model.settings):
         changed.append(f"{ROLE} {role} -> {model.settings.role}")
-    constraint = _violated_constraint(model, member)
-    return (*changed, *([f"violates {constraint}"] if constraint else []))
+    if constraint := _violated_constraint(model, member):
+        changed.append(f"violates {constraint}")
+    return tuple(changed)
 
 
 def _describe_change(name: str, old: str, new: str) -> str:
+    """Describe the change of one launch config entry.  Only the options that differ are listed."""
     if name != "options":
         return f"{name} {old or 'none'} -> {new or 'none'}"
     before, after = set(old.split()), set(new.split())
@@ -157,7 +166,10 @@ def _describe_change(name: str, old: str, new: str) -> str:
 
 def _violated_constraint(model: Model, member: Member) -> str:
     """Return a constraint that the member's agent violates regardless of other members, or ""."""
-    violated = first_violated(model.settings.constraints, member, (), more_to_come=True)
+    no_other_members = ()
+    violated = first_violated(
+        model.settings.constraints, member, no_other_members, more_to_come=True
+    )
     return str(violated or "")
 
 
@@ -171,18 +183,16 @@ def needs_replacement(model: Model, member: Member, wanted: Mapping[str, str]) -
     other_disk = actual.get("volume", "") != wanted["volume"]
     # A restarted member would keep running as the user who owns its data.
     other_user = actual.get("user", wanted["user"]) != wanted["user"]
-    # etcd stores its peer URL with the data.
+    # etcd stores its peer URL with the data, so a restart cannot switch between http and https.
     other_url = (member.scheme == "https") != (wanted["tls"] == ONLY)
-    unoffered = bool(foreign_volume_role(member, model.settings))
-    elsewhere = larger or other_disk or other_user or other_url or unoffered
-    return elsewhere or bool(_violated_constraint(model, member))
+    volume_not_offered = bool(foreign_volume_role(member, model.settings))
+    if larger or other_disk or other_user or other_url or volume_not_offered:
+        return True
+    return bool(_violated_constraint(model, member))
 
 
 def _has_external_tls_peer(record: Record) -> bool:
-    """Return whether an external member uses TLS.
-
-    Its certificate does not identify it as a member.
-    """
+    """Return whether a member that runs outside Mesos uses TLS."""
     return any(m.outside is not None and m.scheme == "https" for m in record.members)
 
 
@@ -192,7 +202,10 @@ def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
 
 
 def options_at_launch(record: Record, config: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the value of `Settings.etcd_options` that produced the launch config `config`."""
+    """Return the value of `Settings.etcd_options` that produced the launch config `config`.
+
+    The config also has the compaction options, which come from the record.  They are left out.
+    """
     options = re.split(r" (?=--)", config.get("options", ""))
     derived = compaction_options(record.auto_compaction)
     return tuple(text for text in options if text and text not in derived)
@@ -200,6 +213,6 @@ def options_at_launch(record: Record, config: Mapping[str, str]) -> tuple[str, .
 
 def compaction_options(retention: str) -> tuple[str, ...]:
     """Return etcd's compaction options, which are the same for every member."""
-    if retention in ("", "0"):
+    if retention in ("", "0"):  # both mean that history is kept for ever
         return ()
     return "--auto-compaction-mode=periodic", f"--auto-compaction-retention={retention}"

@@ -21,7 +21,13 @@ def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Membe
         zone_size = zone_sizes[member.region, member.zone]
         # Leaving because the whole cluster moves is less urgent.  A move can wait, and a move-out
         # also marks the members that have just joined.
-        urgency = 0 if member.leaves_individually else 1 if member.leaving else 2
-        return urgency, member.id == state.leader, -zone_size, -member.number
+        if member.leaves_individually:
+            rank = 0
+        elif member.leaving:
+            rank = 1
+        else:
+            rank = 2
+        is_leader = member.id == state.leader
+        return rank, is_leader, -zone_size, -member.number
 
     return sorted(members, key=sort_key)

@@ -11,25 +11,28 @@ from etcdmesos.protocol.orders import Report, SavedSnapshot
 
 
 def view_of(model: Model, leftover: Leftover) -> LeftoverView:
-    """Return the observations about the current task of `leftover`."""
+    """Return the observations about the task that keeps a former member's data."""
     return model.leftover_views.get(leftover.task.id, LeftoverView())
 
 
 def is_running(model: Model, leftover: Leftover) -> bool:
-    """Return whether Mesos reports the task of `leftover` as alive."""
+    """Return whether Mesos reports the task that keeps a former member's data as alive."""
     status = model.tasks.get(leftover.task.id)
     return status is not None and status.state in ALIVE
 
 
 def accepts_commands(model: Model, leftover: Leftover) -> bool:
-    """Return whether the executor of `leftover` is reachable and is not being killed."""
+    """Return whether a former member's executor is reachable and is not being killed."""
     status = model.tasks.get(leftover.task.id)
     reachable = status is not None and status.state in EXECUTOR_RUNNING_STATES
     return reachable and leftover.task.id not in model.pending_kills
 
 
 def hold_report(model: Model, leftover: Leftover) -> Report | None:
-    """Return the report in which the leftover's executor confirms that etcd stopped, or None."""
+    """Return the report in which a former member's executor confirms that etcd stopped, or None.
+
+    A report from before the last reseed or restore does not count.
+    """
     report = view_of(model, leftover).report
     if report is None or report.standing not in STOPPED:
         return None
@@ -37,18 +40,19 @@ def hold_report(model: Model, leftover: Leftover) -> Report | None:
 
 
 def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
-    """Return the snapshot with all of the leftover's data, or None if its sandbox has none yet."""
+    """Return the snapshot with all of a former member's data, or None if there is none yet."""
     report = hold_report(model, leftover)
     return None if report is None else report.complete_snapshot
 
 
 def ignores_hold(model: Model, leftover: Leftover) -> bool:
-    """Return whether the leftover's executor is late to confirm that etcd is stopped.
+    """Return whether a former member's executor is late to confirm that etcd is stopped.
 
-    The wait is counted in commands instead of seconds, because a suspended scheduler sends none.
+    The wait is derived from the number of commands sent, not from the clock.  A suspended scheduler
+    sends none, so its suspension does not count against the executor.
     """
     settings = model.settings
-    waited = (view_of(model, leftover).unconfirmed_holds - 1) * settings.order_again
-    return (
-        hold_report(model, leftover) is None and waited >= settings.grace + settings.hold_patience
-    )
+    resend_interval = settings.order_again
+    resends = view_of(model, leftover).unconfirmed_holds - 1
+    timeout = settings.grace + settings.hold_patience
+    return hold_report(model, leftover) is None and resends * resend_interval >= timeout

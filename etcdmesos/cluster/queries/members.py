@@ -27,10 +27,13 @@ def last_report(model: Model, member: Member) -> Report | None:
 
 def down_reason(model: Model, member: Member) -> Down | None:
     """Return why the executor of `member` runs without etcd, or None if it reported no failure."""
-    reported = (
-        model.etcd_down.get(member.tasks[-1].id) if model.etcd_down and member.tasks else None
-    )
-    return None if reported is None else reported[0]
+    if not model.etcd_down or not member.tasks:
+        return None
+    reported = model.etcd_down.get(member.tasks[-1].id)
+    if reported is None:
+        return None
+    reason, _since = reported
+    return reason
 
 
 def refuses_status(model: Model, member: Member) -> bool:
@@ -48,7 +51,7 @@ def leader_ended(model: Model, leader: str) -> bool:
     """Return whether the member with the etcd ID `leader` is proven to have exited.
 
     The other members still name it as their leader until an election timeout has passed.  A failed
-    probe is not proof.
+    probe is not proof, and neither is an exit that only the master reports.
     """
     for member in model.record.members:
         if member.id == leader:

@@ -20,7 +20,7 @@ def memoised(function: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
 
     def cached(value: V, *args: *Ts) -> T:
         nonlocal last
-        entry = last
+        entry = last  # (first argument, other arguments, result)
         if entry is None or entry[0] is not value or entry[1] != args:
             last = entry = (value, args, function(value, *args))
         return entry[2]

@@ -23,7 +23,10 @@ def found_no_data(status: TaskStatus) -> bool:
 
 
 def look_of(model: Model, member: Member) -> DataSearch:
-    """Return this scheduler's last look for the data of `member`, and when the next is due."""
+    """Return when this scheduler last searched for the member's missing data, and will again.
+
+    If it has not searched yet, the first search is due shortly after it subscribed to the master.
+    """
     since = model.mesos.subscribed_at
     return model.data_searches.get(member.name) or DataSearch(
         since=since, due_at=since + FIRST_PAUSE_SECONDS

@@ -25,25 +25,30 @@ def auth_enabled(model: Model) -> bool:
 
 
 def mixing_blocker(model: Model, versions: Versions, *, auth: bool) -> Reason | None:
-    """Return why the etcd of -etcd-bin needs the operator's confirmation to join, or None.
+    """Return a blocker if the etcd 3.5 of -etcd-bin would join a 3.4 cluster with authentication.
 
-    An already mixed cluster needs no confirmation, because waiting would keep it mixed for longer.
+    In such a mix, a 3.4 member stores a new password as empty, so the operator must confirm it.  An
+    already mixed cluster needs no confirmation, because waiting would keep it mixed for longer.
     """
     configured = model.settings.artifacts.etcd_version
     if not auth or model.settings.allow_mixed_versions or not configured.startswith("3.5."):
         return None
-    if _members(versions, OLD) and not _members(versions, NEW):
+    if _members_running(versions, OLD) and not _members_running(versions, NEW):
         return Reason(Code.ETCD_MIX_UNCONFIRMED, given=configured)
     return None
 
 
 def mixed_versions_warning(model: Model, versions: Versions) -> Reason | None:
-    """Return the warning for a mixed cluster, or None if passwords can be set safely."""
-    old, new = _members(versions, OLD), _members(versions, NEW)
+    """Return a warning if etcd 3.4 and 3.5 are mixed with authentication enabled, or None.
+
+    In such a cluster, a 3.4 member stores a new password as empty.
+    """
+    old, new = _members_running(versions, OLD), _members_running(versions, NEW)
     if old and new and auth_enabled(model):
         return Reason(Code.ETCD_VERSIONS_MIXED, old=old, new=new)
     return None
 
 
-def _members(versions: Versions, minor: tuple[int, int]) -> tuple[str, ...]:
+def _members_running(versions: Versions, minor: tuple[int, int]) -> tuple[str, ...]:
+    """Return the names of the members that run the etcd release `minor`, such as (3, 5)."""
     return tuple(name for name, version in versions.items() if version[:2] == minor)

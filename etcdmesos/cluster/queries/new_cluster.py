@@ -12,17 +12,18 @@ from etcdmesos.mesos.resources import Claim, Resource, claim_of
 
 
 def is_new(record: Record) -> bool:
-    """Return whether `record` has no cluster yet."""
+    """Return whether `record` has no cluster yet: it has no members, and none has ever served."""
     return not (record.served or record.members)
 
 
 def awaits(record: Record, origin: Origin) -> bool:
-    """Return whether `record` has no cluster yet, and expects a cluster from `origin`."""
+    """Return whether `record` has no cluster yet, and expects its data to come from `origin`."""
     return is_new(record) and record.origin is origin
 
 
 def reads_copies(record: Record) -> bool:
     """Return whether `record` is half rebuilt: it has the copies of the data, but no members."""
+    # A rebuild lists each copy that it finds as the data of a former member.
     return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling
 
 
@@ -36,51 +37,67 @@ def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
 
 
 def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
-    """Return the claims on `volumes` by this cluster's other frameworks that were not given up."""
+    """Return the labels of those `volumes` that an earlier framework reserved for this cluster.
+
+    A framework is ignored if it was torn down, has another name, or the operator has abandoned its
+    data.
+    """
     state, settings = model.mesos.master_state, model.settings
-    ignored = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
-    ended = {*model.endings.ended_origins, *map(origin_in, settings.start_empty)}
+    ignored_ids = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
+    abandoned_id_hashes = {*model.endings.ended_origins, *map(origin_in, settings.start_empty)}
     return [
         claim
         for claim in filter(None, map(claim_of, volumes))
         if claim.cluster == settings.cluster_name
-        and claim.framework_id not in ignored
-        and origin_of(claim.framework_id) not in ended
+        and claim.framework_id not in ignored_ids
+        and origin_of(claim.framework_id) not in abandoned_id_hashes
     ]
 
 
 def new_cluster_blocker(model: Model) -> Reason | None:
-    """Return why a new record must not get a cluster from any origin now, or None."""
+    """Return why no cluster may be bootstrapped, restored or adopted for a new record, or None.
+
+    The master's state must rule out that a cluster with this name already exists.
+    """
     master_state, record = model.mesos.master_state, model.record
     if not is_new(record):
         return None
     if master_state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
     listed = {framework.id for framework in master_state.frameworks}
+    # If the master hides even our own framework, it may also hide another one with this name.
     if model.mesos.subscribed and record.framework_id not in listed:
         return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
+    # An agent that has yet to register again may run the tasks of such a framework.
     if master_state.outstanding_agents:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (namesake := namesake_blocker(model)) is not None:
         return namesake
     if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
         return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
-    return empty_bootstrap_blocker(record) if record.origin is Origin.ESTABLISHED else None
+    cluster_existed = record.origin is Origin.ESTABLISHED
+    return empty_bootstrap_blocker(record) if cluster_existed else None
 
 
 def namesake_blocker(model: Model) -> Reason | None:
     """Return a blocker if another framework with this name has tasks, or None."""
-    for framework in (
-        model.mesos.master_state.frameworks if model.mesos.master_state is not None else ()
-    ):
+    master_state = model.mesos.master_state
+    if master_state is None:
+        return None
+    for framework in master_state.frameworks:
         tasks = tuple(sorted(task.id for task in framework.tasks))
-        if (tasks or framework.uses_agents) and framework.id != model.record.framework_id:
+        # ACLs may hide the tasks, but their use of resources still shows.
+        has_tasks = tasks or framework.uses_agents
+        if has_tasks and framework.id != model.record.framework_id:
             return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)
     return None
 
 
 def empty_bootstrap_blocker(record: Record) -> Reason:
-    """Explain why the origin of `record` forbids an empty cluster."""
+    """Explain why `record` forbids an empty cluster.
+
+    Either it expects data from a flag that this scheduler lacks, or the cluster has existed before.
+    """
     flag = {Origin.BACKUP: "-restore-from", Origin.ADOPTED: "-adopt"}.get(record.origin)
     code = Code.CLUSTER_EXISTED if flag is None else Code.ORIGIN_FLAG_MISSING
     return Reason(code, cluster=record.cluster_name, flag=flag or "")

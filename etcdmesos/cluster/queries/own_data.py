@@ -50,11 +50,12 @@ def has_usable_data(model: Model, member: Member) -> bool:
 def left_data(model: Model, member: Member) -> bool:
     """Return whether etcd may still list `member`, and the location of its data is known."""
     change = model.record.change
-    # Its removal may never have been carried out; if it was, the restarted etcd exits at once.
-    listed = member.step in (Step.JOINING, Step.VOTER) or (
+    # etcd may never have applied the removal.  If it has, the restarted etcd exits at once.
+    removal_unconfirmed = (
         member.step is Step.REMOVING and change is not None and change.member == member.name
     )
-    return listed and bool(member.sandbox or member.volume)
+    may_be_listed = member.step in (Step.JOINING, Step.VOTER) or removal_unconfirmed
+    return may_be_listed and bool(member.sandbox or member.volume)
 
 
 def written_off(model: Model, member: Member) -> bool:
@@ -64,7 +65,7 @@ def written_off(model: Model, member: Member) -> bool:
 
 
 def may_turn_up(model: Model, member: Member) -> bool:
-    """Return whether the member's data is written off, and a new task could look for it."""
+    """Return whether the member's data is presumed lost, but a new task could search for it."""
     return (
         left_data(model, member)
         and written_off(model, member)
@@ -102,29 +103,37 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
         return 0.0  # otherwise each look for the data would extend the wait
     settings, restart = model.settings, model.restarts.get(member.name)
     if model.quorum_watch is None and assess(model, now).serving:
+        # The others serve, so the alternative to waiting is a replacement.
         since = model.disconnected_since.get(member.name, now)
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
+    # Without a quorum, the alternative is a reseed or restore.
     if has_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
         return since + reseed_timeout(model)
-    if restart is None or model.has_exited(member) or _restart_is_over(model, member):
+    # A member that was just restarted gets time to rejoin.
+    if restart is None or model.has_exited(member) or _restart_cannot_restore_quorum(model, member):
         return 0.0
     return restart.restarted_at + reseed_timeout(model)
 
 
-def _restart_is_over(model: Model, member: Member) -> bool:
-    """Return whether a restart has had its result, and waiting longer cannot restore a quorum.
+def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
+    """Return whether waiting longer for a restarted member cannot bring the quorum back.
 
-    The restart stays in the model for longer, to slow down a member that keeps crashing.
+    Its entry in `model.restarts` does not tell: that stays for longer, in order to slow down a
+    member that keeps crashing.
     """
     if member not in reachable_members(model):
-        # Retries that find no data must not extend the wait for an unreachable earlier task.
-        last = model.tasks.get(member.tasks[-1].id)
-        return last is not None and found_no_data(last)
-    readdressed = readdressed_names(model)
-    if model.restarts[member.name].quorum_served or member.name in readdressed:
-        return True
-    return quorum_impossible(configurations(model.record), frozenset(), readdressed)
+        # An earlier task may be unreachable while each new task exits because it finds no data.
+        # Such retries must not extend the wait.
+        last_status = model.tasks.get(member.tasks[-1].id)
+        return last_status is not None and found_no_data(last_status)
+    at_new_address = readdressed_names(model)
+    if model.restarts[member.name].quorum_served:
+        return True  # a quorum has served since the restart, so this outage has another cause
+    if member.name in at_new_address:
+        return True  # it cannot rejoin, because its peers connect to the old address
+    # Even with this member, too few voters may be left at their old addresses.
+    return quorum_impossible(configurations(model.record), dead=frozenset(), held=at_new_address)
 
 
 def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
@@ -152,8 +161,10 @@ def restart_blocker(model: Model, now: float) -> Reason | None:
 
     The scheduler may lack their etcd version, or the role of their volumes.
     """
-    if (blocker := missing_etcd_blocker(model, now)) is not None or not quorum_missing(model, now):
+    if (blocker := missing_etcd_blocker(model, now)) is not None:
         return blocker
+    if not quorum_missing(model, now):
+        return None
     return volume_role_blocker(model, (m for m in model.record.members if has_data(model, m)))
 
 
@@ -168,7 +179,7 @@ def volume_role_blocker(model: Model, members: Iterable[Member]) -> Reason | Non
 
 
 def missing_etcd_blocker(model: Model, now: float) -> Reason | None:
-    """Return a blocker if a quorum needs members whose etcd this scheduler lacks, or None."""
+    """Return a blocker if this scheduler lacks the etcd version of members that a quorum needs."""
     blocked = [
         m
         for m in model.record.members
@@ -189,9 +200,12 @@ def quorum_missing(model: Model, now: float) -> bool:
     """
     if seed_of(model.record) is not None or locked_out(model, now):
         return True
-    if quorum_impossible(configurations(model.record), dead_names(model), frozenset()):
-        return model.record.served
-    return quorum_gone(model, now) or (bool(model.restarts) and not assess(model, now).serving)
+    if quorum_impossible(configurations(model.record), dead_names(model), held=frozenset()):
+        return model.record.served  # a cluster that never served clients had no quorum to lose
+    if quorum_gone(model, now):
+        return True
+    members_were_restarted = bool(model.restarts)
+    return members_were_restarted and not assess(model, now).serving
 
 
 def lack_of(model: Model, member: Member) -> ShortageKind | None:
@@ -210,5 +224,7 @@ def start_blocked_until(model: Model, member: Member) -> float:
     if restart is None or not has_data(model, member):
         return 0.0
     last = model.tasks[member.tasks[-1].id]
-    blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    return restart.retry_at + reseed_timeout(model) if blocked and not found_no_data(last) else 0.0
+    failed_in_executor = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
+    if failed_in_executor and not found_no_data(last):
+        return restart.retry_at + reseed_timeout(model)
+    return 0.0

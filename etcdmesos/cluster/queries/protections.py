@@ -27,12 +27,17 @@ from etcdmesos.units import exact_duration
 
 
 def in_force(model: Model) -> Protections:
-    """Return the protections that decisions must use instead of the flags."""
+    """Return the backup and reseed settings that decisions must use instead of the flags.
+
+    Each is the safer of this scheduler's flag and the value in the record, so that a scheduler with
+    other flags cannot weaken it unnoticed.
+    """
     return _merged(model.record.protections, model.settings)
 
 
 @memoised
 def _merged(recorded: Protections, settings: Settings) -> Protections:
+    """Return the safer of the saved value and the flag, for each backup and reseed setting."""
     return recorded.merged(Protections.of(settings))
 
 
@@ -42,22 +47,29 @@ def reseed_timeout(model: Model) -> float:
 
 
 def with_protections(record: Record, model: Model) -> Record:
-    """Return `record` with the protections that the flags and the backups add."""
+    """Return `record` with the safest backup and reseed settings that are known.
+
+    They come from the record itself, from the flags, and from the manifests of the backups.
+    """
     merged = _merged(record.protections, model.settings)
-    existed = record.served or model.store.rebuilding
-    if existed and merged.target and not record.protections.target:
+    cluster_existed = record.served or model.store.rebuilding
+    target_is_new_to_record = merged.target and not record.protections.target
+    if cluster_existed and target_is_new_to_record:
+        # The target may have backups that were encrypted with keys which the record lacks.
         merged = evolve(merged, keys_unknown=True)
         record = with_notes(record, backups_unknown=model.store.rebuilding)
     model = model if record is model.record else evolve(model, record=record)
     if merged.keys_unknown and model.backups.catalogue is not None:
         merged = evolve(merged, keys_unknown=False)
-        for newest in backups(model)[:1]:
-            merged = merged.merged(Protections(public_keys=newest.public_keys))
-    stored, acknowledged_at = _at_target(lineage_backups(model))
+        if newest_first := backups(model):
+            merged = merged.merged(Protections(public_keys=newest_first[0].public_keys))
+    stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     notes = notes_of(record)
     if merged.public_keys and notes.newest_backup:
-        # Otherwise write access to the target would be enough to read all later backups.
+        # Ignore the keys in the manifests.  Otherwise an attacker who can write to the target could
+        # add a key to a manifest, and read all later backups.
         stored = evolve(stored, public_keys=())
+    # Manifests from before the operator last accepted weaker settings must not undo that choice.
     if acknowledged_at >= notes.protections_acknowledged_at:
         merged = merged.merged(stored)
     if acknowledged_at > notes.protections_acknowledged_at:
@@ -66,41 +78,50 @@ def with_protections(record: Record, model: Model) -> Record:
 
 
 @memoised
-def _at_target(manifests: tuple[Manifest, ...]) -> tuple[Protections, float]:
-    """Return the strongest protections since the last acknowledgement, and its time.
+def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protections, float]:
+    """Return the safest settings in `manifests`, and when an operator last accepted weaker ones.
 
-    The newest manifest is not enough: its scheduler may have seen neither the record nor the older
-    backups.
+    Only the manifests since that time count.  The newest manifest is not enough: its scheduler may
+    have seen neither the record nor the older backups.
     """
-    copies = [from_manifest(stored) for stored, _ in groupby(m.protections for m in manifests)]
-    last = max((at for _, at in copies), default=0.0)
-    current = (protections for protections, at in copies if at == last)
-    return reduce(Protections.merged, current, UNPROTECTED), last
+    # groupby() skips consecutive duplicates.
+    parsed = [from_manifest(stored) for stored, _ in groupby(m.protections for m in manifests)]
+    acknowledged_at = max((at for _, at in parsed), default=0.0)
+    current = (protections for protections, at in parsed if at == acknowledged_at)
+    return reduce(Protections.merged, current, UNPROTECTED), acknowledged_at
 
 
 def target_has_protections(model: Model) -> bool:
-    """Return whether a rebuilt record would get the protections that are in force."""
-    stored, acknowledged_at = _at_target(lineage_backups(model))
-    current = acknowledged_at >= notes_of(model.record).protections_acknowledged_at
-    return current and stored.merged(manifest_protections(in_force(model))) == stored
+    """Return whether the manifests hold the backup and reseed settings that are in force.
+
+    If so, a record that is rebuilt from them gets these settings back.
+    """
+    stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
+    if acknowledged_at < notes_of(model.record).protections_acknowledged_at:
+        return False  # the operator has accepted weaker settings since the last manifest
+    # Merging changes nothing if the stored settings are at least as safe.
+    return stored.merged(manifest_protections(in_force(model))) == stored
 
 
 def missing_flags(model: Model) -> tuple[str, ...]:
-    """Return the flags that would make this scheduler's protections as strong as the cluster's."""
-    return tuple(_missing(Protections.of(model.settings), model.record.protections))
+    """Return the backup and reseed flags that this scheduler needs to be as safe as the record."""
+    return tuple(_flags_to_match(Protections.of(model.settings), model.record.protections))
 
 
-def _missing(own: Protections, cluster: Protections) -> Iterator[str]:
-    yield from _missing_target(own, cluster)
+def _flags_to_match(own: Protections, cluster: Protections) -> Iterator[str]:
+    """Yield a flag for each setting in which this scheduler (`own`) is less safe than `cluster`."""
+    yield from _flags_to_reach_target(own, cluster)
     yield from (f"-backup-public-key={k}" for k in cluster.public_keys if k not in own.public_keys)
     for retention in own.retentions:
-        for lost in (other for other in cluster.retentions if not retention.covers(other)):
-            if lost.keep != retention.keep:
-                yield f"-backup-keep={lost.keep}"
-            if lost.keep.count and lost.interval > retention.interval:
-                yield f"-backup-interval={exact_duration(lost.interval)}"
-    interval = cluster.change_log_interval
-    if own.target and interval and not 0 < own.change_log_interval <= interval:
+        for stricter in (other for other in cluster.retentions if not retention.covers(other)):
+            if stricter.keep != retention.keep:
+                yield f"-backup-keep={stricter.keep}"
+            # The same number of backups covers less time if they are taken more often.
+            if stricter.keep.count and stricter.interval > retention.interval:
+                yield f"-backup-interval={exact_duration(stricter.interval)}"
+    interval = cluster.change_log_interval  # 0 means no change log
+    logs_often_enough = 0 < own.change_log_interval <= interval
+    if own.target and interval and not logs_often_enough:
         yield f"-change-log-interval={exact_duration(interval)}"
     if cluster.manual_reseed and not own.manual_reseed:
         yield "-auto-reseed=false"
@@ -110,7 +131,8 @@ def _missing(own: Protections, cluster: Protections) -> Iterator[str]:
         yield f"-reseed-timeout={exact_duration(cluster.reseed_timeout)}"
 
 
-def _missing_target(own: Protections, cluster: Protections) -> Iterator[str]:
+def _flags_to_reach_target(own: Protections, cluster: Protections) -> Iterator[str]:
+    """Yield the flags that this scheduler (`own`) needs to use the backup target of `cluster`."""
     if cluster.target and cluster.target != own.target:
         yield f"-backup-url={cluster.target}"
     if cluster.target.startswith("s3:") and cluster.s3_endpoint != own.s3_endpoint:
@@ -118,7 +140,7 @@ def _missing_target(own: Protections, cluster: Protections) -> Iterator[str]:
 
 
 def weakened(model: Model) -> Reason | None:
-    """Return the finding if this scheduler's protections are weaker than the cluster's."""
+    """Return a warning if this scheduler's backup or reseed flags are weaker than the record's."""
     if not (flags := " ".join(missing_flags(model))):
         return None
     if model.record.protections.target and model.settings.backups is None:
@@ -133,6 +155,6 @@ def unread_backups(model: Model) -> Reason | None:
     """
     own, cluster = Protections.of(model.settings), model.record.protections
     lacks_log = cluster.change_log_interval and not own.change_log_interval
-    if lacks_log or any(_missing_target(own, cluster)):
+    if lacks_log or any(_flags_to_reach_target(own, cluster)):
         return Reason(Code.BACKUPS_NOT_CONFIGURED, flags=" ".join(missing_flags(model)))
     return None

@@ -66,6 +66,7 @@ def configurations(record: Record) -> tuple[Configuration, ...]:
 
 
 def _foreign_name(member_id: str) -> str:
+    """Return the name that stands for a voter which the scheduler did not add."""
     return f"member {member_id}"
 
 

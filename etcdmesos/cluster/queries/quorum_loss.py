@@ -33,7 +33,7 @@ def quorum_gone(model: Model, now: float) -> bool:
     if not record.served or _leader_reported(model, now):
         return False
     # If too many voters have exited, writes that were committed earlier prove nothing.
-    if quorum_impossible(configurations(record), dead_names(model), frozenset()):
+    if quorum_impossible(configurations(record), dead_names(model), held=frozenset()):
         return True
     committed = progressing(model, now) or _learner_follows(model, now)
     # A member that refuses to report its status may have a leader.
@@ -49,7 +49,7 @@ def _leader_reported(model: Model, now: float) -> bool:
     """
     return any(
         health.leader and not health.learner and not leader_ended(model, health.leader)
-        for _, health in _reports(model, now)
+        for _, health in _current_statuses(model, now)
     )
 
 
@@ -57,16 +57,17 @@ def _learner_follows(model: Model, now: float) -> bool:
     """Return whether a learner saw commits between its last two probes, which proves a leader."""
     return any(
         health.learner and view.previous and health.commit_index > view.previous.commit_index
-        for view, health in _reports(model, now)
+        for view, health in _current_statuses(model, now)
     )
 
 
-def _reports(model: Model, now: float) -> Iterator[tuple[MemberView, MemberHealth]]:
+def _current_statuses(model: Model, now: float) -> Iterator[tuple[MemberView, MemberHealth]]:
     """Yield the view and the last status of each member of this cluster that answers."""
     for member in model.record.members:
         view = fresh_view(model, member, now)
         if view is None or view.latest is None or view.failing_since is not None:
             continue
+        # Any cluster ID is accepted until the record has one.
         if model.record.cluster_id in ("", view.latest.cluster_id):
             yield view, view.latest
 
@@ -84,6 +85,7 @@ def _mesos_reports_quorum(model: Model) -> bool:
 
 
 def _task_healthy(model: Model, member: Member) -> bool:
+    """Return whether a task of `member` is running, and is not reported as unhealthy."""
     return any(
         status.state is TaskState.RUNNING and status.healthy is not False
         for status in statuses(model, member)
@@ -91,6 +93,7 @@ def _task_healthy(model: Model, member: Member) -> bool:
 
 
 def _task_may_be_healthy(model: Model, member: Member) -> bool:
+    """Return whether `member` has no status yet, or a live task not reported as unhealthy."""
     task_statuses = statuses(model, member)
     alive = (status for status in task_statuses if status.state in ALIVE)
     return not task_statuses or any(status.healthy is not False for status in alive)

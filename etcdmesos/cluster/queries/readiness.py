@@ -28,16 +28,16 @@ def readiness_blocker(model: Model) -> Reason | None:
         name, framework = model.settings.cluster_name, record.framework_id
         return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=framework)
     # A new framework is not registered before it may bootstrap a cluster.
-    blocker = (
-        new_cluster_blocker(model)
-        if mesos.master_state is not None and not record.framework_id
-        else None
-    )
+    blocker = None
+    if mesos.master_state is not None and not record.framework_id:
+        blocker = new_cluster_blocker(model)
     return blocker or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
 
 
 def _standby_reason(leadership: Leadership) -> Reason:
-    if leadership.epoch:
+    """Explain why this scheduler is not the active one."""
+    has_led_before = bool(leadership.epoch)
+    if has_led_before:
         return Reason(Code.LEADERSHIP_SUSPENDED, said=leadership.reason)
     if leadership.holder:
         return Reason(Code.STANDBY, holder=leadership.holder)

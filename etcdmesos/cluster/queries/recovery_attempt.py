@@ -22,7 +22,11 @@ NOT_VOTING = (*STOPPED, ExecutorState.SEEDING, ExecutorState.SEEDED)
 
 
 def report_of(model: Model, member: Member) -> Report | None:
-    """Return the executor's last report to this scheduler about the current attempt, or None."""
+    """Return the executor's last report about the current reseed or restore, or None.
+
+    A report to an earlier scheduler (another epoch), or about an earlier attempt (another
+    generation), does not count.
+    """
     attempt = model.record.reseed or model.record.restore
     report = last_report(model, member)
     if report is None or attempt is None or model.has_exited(member):
@@ -48,7 +52,10 @@ def not_held(model: Model) -> tuple[Member, ...]:
 
 
 def not_released(model: Model) -> tuple[Member, ...]:
-    """Return the members that may still be held, except those that never answer."""
+    """Return the members whose etcd may still be stopped for a reseed that was abandoned.
+
+    Members whose executors have failed to confirm a command are left out.
+    """
     reseed = model.record.reseed
     unresponsive = reseed.disobedient if reseed is not None else ()
     return tuple(
@@ -62,7 +69,11 @@ def not_released(model: Model) -> tuple[Member, ...]:
 
 
 def is_released(model: Model, member: Member) -> bool:
-    """Return whether the executor has confirmed its release.  At a new address it stays held."""
+    """Return whether the executor has confirmed that it no longer keeps etcd stopped for a reseed.
+
+    A member whose address has changed cannot rejoin, so its etcd stays stopped.  It counts as
+    released.
+    """
     stays_held = is_readdressed(model, member) and reports_state(model, member, *STOPPED)
     return stays_held or reports_state(model, member, ExecutorState.UNHELD)
 
@@ -70,8 +81,10 @@ def is_released(model: Model, member: Member) -> bool:
 def reseed_pending(model: Model) -> bool:
     """Return whether the saved reseed has work left, other than releasing unreachable members."""
     reseed = model.record.reseed
-    if reseed is None or reseed.stage is not ReseedStage.RELEASING:
-        return reseed is not None
+    if reseed is None:
+        return False
+    if reseed.stage is not ReseedStage.RELEASING:
+        return True
     reachable = {member.name for member in reachable_members(model)}
     return any(member.name in reachable for member in not_released(model))
 
@@ -82,7 +95,7 @@ def seed_of(record: Record) -> Member | None:
     if reseed is not None and reseed.stage is ReseedStage.SEEDING:
         return record.member(reseed.seed)
     seeding = restore is not None and restore.stage is RestoreStage.SEEDING
-    return record.members[0] if seeding else None
+    return record.members[0] if seeding else None  # a restore launches only one member
 
 
 def seed_restarted(record: Record) -> bool:
@@ -112,11 +125,10 @@ def command_fields(model: Model, member: Member) -> dict[str, Any]:
 def needs_snapshot(model: Model, member: Member) -> bool:
     """Return whether the member's etcd still owes a snapshot, and may be able to save it."""
     report = report_of(model, member)
-    if report is not None and (
+    already_tried = report is not None and (
         report.snapshot is not None or command_failure(report, orders.TakeSnapshot)
-    ):
-        return False
-    return not is_silent(model, member)
+    )
+    return not already_tried and not is_silent(model, member)
 
 
 def awaiting_snapshot(model: Model) -> tuple[Member, ...]:

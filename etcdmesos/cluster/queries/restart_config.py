@@ -37,6 +37,7 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
     A newer etcd is acceptable if it can join the serving members.
     """
     artifacts = artifacts_without_quorum(model, member) or model.settings.artifacts
+    # Run the checks for a new member as if the flags were those that this restart would use.
     proposed = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=artifacts))
     if quota_blocker(proposed) is not None:
         return None
@@ -50,26 +51,30 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
 
     The result is None if every available etcd could change the data irreversibly.
     """
-    current, rollout = model.settings.artifacts, model.record.rollout
-    configured = (model.flag_settings or model.settings).artifacts
-    fits = data_version_blocker(model) is None
-    # The operator wants this member updated, or rolled back if `settings` are the former ones.
-    if fits and (restart_requested(member) or model.flag_settings is not None):
-        return current
-    for artifacts in (current, configured, *configured.kept):
+    current = model.settings.artifacts
+    rollout = model.record.rollout
+    # While a rollout is being undone, `settings` are the former ones and differ from the flags.
+    rollout_is_being_undone = model.flag_settings is not None
+    from_flags = (model.flag_settings or model.settings).artifacts
+    current_fits_data = data_version_blocker(model) is None
+    if current_fits_data and (restart_requested(member) or rollout_is_being_undone):
+        return current  # the operator wants this member updated or rolled back
+    for artifacts in (current, from_flags, *from_flags.kept):
         if _ran_same_etcd(member, artifacts):
             return artifacts
-    if fits and rollout is not None and not rollout.stopped:
-        return current  # the rollout brings it to all members
-    old, new = parse_version(version_of(member)), parse_version(current.etcd_version)
-    return current if old is None or new is None or old[:2] == new[:2] else None
+    if current_fits_data and rollout is not None and not rollout.stopped:
+        return current  # the rollout brings it to all members anyway
+    old = parse_version(version_of(member))
+    new = parse_version(current.etcd_version)
+    minor_version_differs = old is not None and new is not None and old[:2] != new[:2]
+    return None if minor_version_differs else current
 
 
 def image_for(model: Model, member: Member, attempts: int) -> str:
     """Return the container image for restarting `member` after `attempts` earlier restarts.
 
     An unplanned restart first uses the member's last image, because the configured image may be
-    untested.
+    untested.  Later attempts use the configured image.
     """
     if restart_requested(member) or attempts or not member.launch_config:
         return model.settings.container_image
@@ -78,16 +83,17 @@ def image_for(model: Model, member: Member, attempts: int) -> str:
 
 def version_of(member: Member) -> str:
     """Return the etcd version that last ran on the member's data, or "" if it is unknown."""
-    launched = member.launch_config.get("etcd", "")
-    known = parse_version(launched) is not None
-    return launched.partition(" ")[0] if known else member.etcd_version
+    version_and_hash = member.launch_config.get("etcd", "")  # such as "3.5.30 (1a2b3c4d)"
+    if parse_version(version_and_hash) is None:
+        return member.etcd_version
+    return version_and_hash.partition(" ")[0]
 
 
 def _ran_same_etcd(member: Member, artifacts: Artifacts) -> bool:
     """Return whether `member` ran the etcd of `artifacts`."""
     if launched := member.launch_config.get("etcd"):
         return launched == program_versions(artifacts)["etcd"]
-    return artifacts.etcd_sha256 == member.artifact
+    return artifacts.etcd_sha256 == member.artifact  # the hash of the etcd that it ran
 
 
 def _keeping_capacity(model: Model, member: Member) -> Settings:
@@ -102,7 +108,7 @@ def _keeping_capacity(model: Model, member: Member) -> Settings:
     disk, quota = float(previous.get("disk", 0)), int(previous.get("quota-backend-bytes", 0))
     latest = model.member_view(member.name).latest
     if not quota and latest is not None and latest.db_size > settings.quota_bytes:
-        # The quota was not saved.  It was at most a quarter of the disk.
+        # The quota was not saved.  It was at most a quarter of the disk and the volume (in MiB).
         quota = int((disk + member.volume) * 1024 * 1024 / 4)
     return evolve(
         settings,
@@ -120,8 +126,9 @@ def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
     last, restart = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
     settings, previous = _keeping_capacity(model, member), launched_with(model, member)
     if last is not None and last.reason == OUT_OF_MEMORY:
-        factor = 2.0 ** (1 + (restart.tries if restart is not None else 0))
-        yield evolve(settings, memory=settings.memory * factor)
+        # Double the memory with each restart.
+        earlier_restarts = restart.tries if restart is not None else 0
+        yield evolve(settings, memory=settings.memory * 2.0 ** (1 + earlier_restarts))
     yield settings
     reduced = evolve(
         settings,  # older versions did not record all of these

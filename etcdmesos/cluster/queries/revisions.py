@@ -64,19 +64,22 @@ def revision_bump(model: Model, revision: int, generation: int) -> int:
     """
     if not can_bump_revisions(model):
         return 0
-    highest = max(highest_revision(model), _highest_before_record(model))
-    return max(0, highest - revision) + REVISION_BUMP * (generation - model.record.generation)
+    highest = max(highest_revision(model), _highest_revision_of_earlier_clusters(model))
+    attempt_number = generation - model.record.generation
+    return max(0, highest - revision) + REVISION_BUMP * attempt_number
 
 
-def _highest_before_record(model: Model) -> int:
-    """Return the highest revision in earlier clusters' manifests, or 0 if this record has served.
+def _highest_revision_of_earlier_clusters(model: Model) -> int:
+    """Return the highest revision in the backups of earlier clusters with this name, or 0.
 
-    A damaged snapshot counts too, because clients have seen its revisions.
+    A new record has seen no revisions, but clients may remember those of an earlier cluster.  A
+    damaged snapshot counts too, because clients have seen its revisions.  Once the record's own
+    cluster has served clients, the record tracks the highest revision, and the result is 0.
     """
     catalogue = model.backups.catalogue
-    owners = ("", model.settings.framework_name)
     if model.record.served or catalogue is None:
         return 0
-    return max(
-        (backup.revision for backup in catalogue.backups if backup.framework in owners), default=0
-    )
+    # The manifests of earlier versions have "" as the framework's name.
+    own_names = ("", model.settings.framework_name)
+    revisions = (backup.revision for backup in catalogue.backups if backup.framework in own_names)
+    return max(revisions, default=0)

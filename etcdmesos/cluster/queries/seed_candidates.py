@@ -42,30 +42,33 @@ class Candidate:
         """Return the candidate's sort key.  The best candidate has the smallest key."""
         snapshot = self.snapshot
         applied, revision = (snapshot.applied_index, snapshot.revision) if snapshot else (0, 0)
-        ahead = sum(other.position.ahead_of(self.position) for other in among)
-        return (ahead, self.learner, -applied, -revision)
+        newer_logs = sum(other.position.ahead_of(self.position) for other in among)
+        return (newer_logs, self.learner, -applied, -revision)
 
 
 def candidates(model: Model) -> list[Candidate]:
     """Return the members that can still become the seed, best first.
 
-    A corrupt member's data is used only if the operator names that member.
+    A corrupt member's data is used only if the operator names that member.  If a backup will
+    replace the data, corruption does not matter.
     """
     reseed = model.record.reseed
     assert reseed is not None
+    named_by_operator = reseed.member  # "" if the scheduler chooses
+    restores_backup = reseed.point is not None
     eligible = [
         candidate
         for member in model.record.members
         if member.name not in reseed.failures
-        and reseed.member in ("", member.name)
-        and (not member.corrupt or reseed.member or reseed.point is not None)
+        and named_by_operator in ("", member.name)
+        and (not member.corrupt or named_by_operator or restores_backup)
         and (candidate := candidate_of(model, member)) is not None
     ]
     return sorted(eligible, key=lambda candidate: candidate.rank(eligible))
 
 
 def candidate_of(model: Model, member: Member) -> Candidate | None:
-    """Return `member` as a candidate, or None unless it is held with this cluster's data."""
+    """Return `member` as a seed candidate if it is stopped with this cluster's data, or None."""
     reseed, report = model.record.reseed, report_of(model, member)
     if reseed is None or report is None or report.standing not in STOPPED:
         return None
@@ -75,6 +78,7 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
 
 def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) -> Candidate:
+    """Build the seed candidate for a stopped member from its executor's `report`."""
     snapshot, point = report.snapshot, reseed.backup_to_fetch
     if point is not None:
         # The backup replaces the data, so prefer a member that has already fetched it.
@@ -82,7 +86,8 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         return Candidate(member=member, position=LogPosition(), snapshot=fetched, learner=learner)
     position = report.position
     if reseed.member and command_failure(report, orders.MeasureCopy):
-        # Only a copy has the log's tail.  The operator has accepted this member without it.
+        # Only a snapshot from a copy of the data includes the uncommitted entries of the raft log,
+        # and that copy failed.  The operator has named this member, so do without these entries.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     complete = snapshot is not None and snapshot.covers_index(position.last_index)
     if (

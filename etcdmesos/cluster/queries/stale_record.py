@@ -16,7 +16,9 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, Record, task_number
 from etcdmesos.cluster.state.restore import RestoreStage
 
-_NAME = re.compile("(etcd-([0-9]{1,9}))(?:-([0-9]{1,9}))?")
+_NAME = re.compile(
+    "(?P<member>etcd-(?P<member_number>[0-9]{1,9}))(?:-(?P<task_number>[0-9]{1,9}))?"
+)
 
 
 def newer_than_record(model: Model) -> tuple[str, ...]:
@@ -33,7 +35,7 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
 def _unrecorded_seeds(model: Model) -> Iterator[str]:
     """Yield the tasks that seed the current attempt although the record has not chosen them.
 
-    Each seed has its own generation.
+    Each seed has its own generation, so such a task was chosen by a newer version of the record.
     """
     record = model.record
     if record.reseed is not None:
@@ -41,7 +43,8 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
         chosen = seed.name if (seed := seed_of(record)) else None
         generation = record.reseed.generation
     elif record.restore is not None and record.restore.stage is RestoreStage.FETCHING:
-        chosen, generation = None, record.restore.generation
+        chosen = None  # no member is told to seed before the next stage is saved
+        generation = record.restore.generation
     else:
         return
     for task_id, report in model.copies.items():
@@ -54,18 +57,20 @@ def is_newer(record: Record, name: str) -> bool:
     match = _NAME.fullmatch(name)
     if match is None:
         return False
-    member = record.member(match[1])
+    member = record.member(match["member"])
     if member is None:
-        return int(match[2]) >= record.next_member
+        return int(match["member_number"]) >= record.next_member
+    # The record has no real task for an external member, or for one that a rebuild did not find.
     if member.outside is not None or member.agent_id.startswith(UNKNOWN_AGENT_PREFIX):
         return False
-    return int(match[3] or 0) > (task_number(member.tasks[-1].id) if member.tasks else 0)
+    last_recorded = task_number(member.tasks[-1].id) if member.tasks else 0
+    return int(match["task_number"] or 0) > last_recorded
 
 
 def member_name(task_id: str) -> str:
     """Return the name of the member that the task runs, or "" for a foreign task ID."""
     match = _NAME.fullmatch(task_id)
-    return match[1] if match is not None else ""
+    return match["member"] if match is not None else ""
 
 
 def generations(model: Model) -> Iterator[tuple[str, int]]:

@@ -16,18 +16,22 @@ OPTIONAL, ONLY = "optional", "only"
 
 
 def launch_tls_mode(record: Record, settings: Settings) -> str:
-    """Return the TLS mode of a member that is launched now: OPTIONAL, ONLY, or "" for no TLS."""
-    plain = any(
+    """Return the TLS mode of a member that is launched now: OPTIONAL, ONLY, or "" for no TLS.
+
+    TLS stays optional while any member has no certificate, because that member could not connect to
+    a peer that accepts only TLS.
+    """
+    some_lack_certificate = any(
         member.scheme == "http" and not member.certified
         for member in record.members
         if member.step is not Step.REMOVING
     )
     configured = configured_tls_mode(settings)
-    return OPTIONAL if plain and configured else configured
+    return OPTIONAL if some_lack_certificate and configured else configured
 
 
 def configured_tls_mode(settings: Settings) -> str:
-    """Return the TLS mode that the flags request, which applies in the last pass."""
+    """Return the TLS mode that the flags request: OPTIONAL, ONLY, or "" for no TLS."""
     if settings.tls is None:
         return ""
     return OPTIONAL if settings.tls.optional else ONLY
@@ -50,15 +54,16 @@ def with_restart_tls(member: Member, settings: Settings) -> Member:
 
 
 def with_usable_tls(record: Record, settings: Settings) -> Record:
-    """Return `record` with optional TLS turned on only if this scheduler has certificates.
+    """Return `record` with optional TLS used only if this scheduler has certificates.
 
-    A member with optional TLS also answers a scheduler without certificates.  It keeps its own
-    certificate, so a later scheduler can use TLS again.
+    `Member.certified` makes the scheduler connect with TLS, so it is cleared if this scheduler has
+    no certificates.  The member also answers without TLS.  It keeps its own certificate, so a later
+    scheduler can set the field again.
     """
 
-    def reached(member: Member) -> Member:
+    def adjusted(member: Member) -> Member:
         mode = member.launch_config.get("tls")
-        certified = member.certified or (member.scheme == "http" and mode == OPTIONAL)
-        return evolve(member, certified=certified and settings.tls is not None)
+        has_certificate = member.certified or (member.scheme == "http" and mode == OPTIONAL)
+        return evolve(member, certified=has_certificate and settings.tls is not None)
 
-    return evolve(record, members=tuple(map(reached, record.members)))
+    return evolve(record, members=tuple(map(adjusted, record.members)))

@@ -47,7 +47,11 @@ def data_version_blocker(model: Model) -> Reason | None:
 
 
 def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | None:
-    """Return why members with `versions` cannot move to the configured etcd, or None."""
+    """Return why members with `versions` cannot move to the configured etcd, or None.
+
+    etcd cannot join a cluster of a newer minor version, or skip a minor version.  Some upgrades
+    also need a minimum patch release, or a raft log without v2 data.
+    """
     text = model.settings.artifacts.etcd_version
     configured = parse_version(text)
     if configured is None or not versions:
@@ -80,8 +84,12 @@ def raft_log_blocker(model: Model, member: Member, version: Version | None) -> R
     configured = parse_version(text)
     if configured is None or version is None:
         return None
-    if not any(version[:2] < step <= configured[:2] for step in (NO_V2_STORE, NO_V2_REQUESTS)):
+    upgrade_drops_v2_support = any(
+        version[:2] < release <= configured[:2] for release in (NO_V2_STORE, NO_V2_REQUESTS)
+    )
+    if not upgrade_drops_v2_support:
         return None
+    # None means that the executor has not checked the log yet.
     problem = model.raft_log_problems.get(member.tasks[-1].id) if member.tasks else None
     if problem == "" or not model.may_change_record:
         return None  # the log is readable, or this is a standby, which checks no logs

@@ -28,7 +28,9 @@ class Budget:
 
 def budget(model: Model, now: float) -> Budget:
     """Return the voters that are out of service at `now`."""
-    health, members, damaged = assess(model, now), voters(model.record), corrupt_ids(model, now)
+    health = assess(model, now)
+    members = voters(model.record)
+    damaged = corrupt_ids(model, now)
     serving = health.agreeing if health.serving else ()
     return Budget(
         down=tuple(
@@ -45,12 +47,13 @@ def budget(model: Model, now: float) -> Budget:
 
 def disruption_blocker(model: Model, now: float) -> Reason | None:
     """Return why no further voter may be taken out of service, or None."""
-    spent = budget(model, now)
-    if spent.busy:
-        return Reason(Code.DEFRAGMENTING, member=spent.busy[0])
-    # The voter that etcd's alarm names may be replaced as soon as the members have been compared.
+    out_of_service = budget(model, now)
+    if out_of_service.busy:
+        return Reason(Code.DEFRAGMENTING, member=out_of_service.busy[0])
+    # A voter that etcd's CORRUPT alarm names may be replaced as soon as the members' data has been
+    # compared, so no other voter may be out of service then.
     suspected = any(CORRUPT in alarm_kinds(model, member, now) for member in voters(model.record))
-    if spent.down or spent.stopping or suspected:
+    if out_of_service.down or out_of_service.stopping or suspected:
         return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
     return None
 
@@ -59,17 +62,16 @@ def serving_ids(model: Model, now: float) -> frozenset[str]:
     """Return the etcd IDs of the voters that serve and are not corrupt."""
     # Use the reported IDs: the record has no ID for a member that was not seen before its removal.
     healths = (model.member_view(name).latest for name in assess(model, now).agreeing)
-    return frozenset(health.member_id for health in healths if health is not None) - corrupt_ids(
-        model, now
-    )
+    agreeing_ids = frozenset(health.member_id for health in healths if health is not None)
+    return agreeing_ids - corrupt_ids(model, now)
 
 
 def serves_without(model: Model, member: Member, now: float) -> bool:
     """Return whether the other voters are a quorum, and committed a write since `member` failed."""
-    _, since = model.etcd_down[member.tasks[-1].id]
-    spent, members = budget(model, now), voters(model.record)
-    unavailable = {member.name, *spent.down, *spent.stopping}
+    _, failed_at = model.etcd_down[member.tasks[-1].id]
+    out_of_service = budget(model, now)
+    members = voters(model.record)
+    unavailable = {member.name, *out_of_service.down, *out_of_service.stopping}
     serving = [m for m in members if m.name not in unavailable and down_reason(model, m) is None]
-    return (
-        has_quorum(len(serving), len(members)) and (model.write_probe.committed_at or 0.0) >= since
-    )
+    last_write_at = model.write_probe.committed_at or 0.0
+    return has_quorum(len(serving), len(members)) and last_write_at >= failed_at

@@ -27,8 +27,8 @@ def applies(model: Model, member: Member) -> bool:
     A corrupt member is excluded, because it may count its revisions differently.
     """
     reseed = model.record.reseed
-    own_data = reseed is not None and reseed.point is None
-    return bool(model.settings.change_log_interval) and own_data and not member.corrupt
+    seeds_from_member = reseed is not None and reseed.point is None  # and not from a backup
+    return bool(model.settings.change_log_interval) and seeds_from_member and not member.corrupt
 
 
 def followed(model: Model) -> bool:
@@ -40,7 +40,7 @@ def followed(model: Model) -> bool:
 
 
 def last_search(model: Model) -> LogSearch | None:
-    """Return this scheduler's search of the log in the attempt's current generation, or None."""
+    """Return this scheduler's last search of the change log in the current reseed, or None."""
     search, reseed = model.log_search, model.record.reseed
     if search is None or reseed is None:
         return None
@@ -48,23 +48,22 @@ def last_search(model: Model) -> LogSearch | None:
 
 
 def failed_search(model: Model) -> LogSearch | None:
-    """Return the search of the last abandoned attempt while the stored log stays unreadable."""
+    """Return the last reseed's change log search, if it failed and the reseed was abandoned."""
     search, record = model.log_search, model.record
     abandoned = record.reseed is None or record.reseed.stage is ReseedStage.RELEASING
     if search is None or not (search.failure and abandoned and record.reseed_failures):
         return None
-    # Releasing the members has used one more generation.
+    # Abandoning a reseed increases the generation, so the search was made in the one before.
     return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
 
 
 def search_for(model: Model, member: Member) -> LogSearch | None:
     """Return the last search if it started at the revision of the member's snapshot, or None."""
-    search, candidate = last_search(model), candidate_of(model, member)
-    return (
-        search
-        if search and candidate and search.continuation.after == candidate.own_revision
-        else None
-    )
+    search = last_search(model)
+    candidate = candidate_of(model, member)
+    if search and candidate and search.continuation.after == candidate.own_revision:
+        return search
+    return None
 
 
 def last_revision(model: Model) -> int:
@@ -75,9 +74,11 @@ def last_revision(model: Model) -> int:
 
 def is_complete(model: Model, search: LogSearch) -> bool:
     """Return whether `search` has found everything that the backup target can add."""
-    return search.continuation.stored or (
-        followed(model) and search.continuation.last >= last_revision(model)
-    )
+    target_was_read = search.continuation.stored
+    if target_was_read:
+        return True
+    # A search in memory is enough if this scheduler knows where the log ends, and it got that far.
+    return followed(model) and search.continuation.last >= last_revision(model)
 
 
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
@@ -89,16 +90,18 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
     if reseed is None or search is None or NOT_RESTORED in reseed.failures:
         return False
     if search.continuation.last > revision:
+        # The snapshot lacks writes of the log.  Use the backup only if adding them has failed.
         return NOT_EXTENDED in reseed.failures
-    return backup.revision > search.continuation.after and _users_may_differ(
-        model, backup, search.continuation.after
-    )
+    # The log adds keys, but not changes to etcd's users, which only a later backup would have.
+    own_revision = search.continuation.after
+    return backup.revision > own_revision and _users_may_differ(model, backup, own_revision)
 
 
 def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
     """Return whether etcd's users may have changed between `revision` and `backup`.
 
-    The log does not contain such changes, but each change triggers a backup.
+    The change log does not contain such changes, but each change triggers a backup.  So `backup` is
+    compared with the last backup before `revision` that was taken with a quorum.
     """
     backups = copies.installation(model).backups_of_cluster(backup.cluster_id)
     before = next(
@@ -111,9 +114,9 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
 def damaged_segments(model: Model) -> tuple[str, ...]:
     """Return the log segments that the attempt has found damaged or missing."""
     reseed = model.record.reseed
-    return (
-        tuple(name for name in reseed.failures if name.endswith(SEGMENT_SUFFIX)) if reseed else ()
-    )
+    if reseed is None:
+        return ()
+    return tuple(name for name in reseed.failures if name.endswith(SEGMENT_SUFFIX))
 
 
 def fault(model: Model, seed: Member) -> str:
@@ -121,7 +124,7 @@ def fault(model: Model, seed: Member) -> str:
     reseed, search = model.record.reseed, search_for(model, seed)
     assert reseed is not None
     faults = [f"{name} {reseed.failures[name]}" for name in damaged_segments(model)]
-    if reseed.point is not None:
+    if reseed.point is not None:  # the seed restores a backup instead of its own data
         return "; ".join(filter(None, [*faults, reseed.point.caveat]))
     failed = (name for name in (NOT_EXTENDED, NOT_RESTORED) if name in reseed.failures)
     faults += (f"{name} {reseed.failures[name]}" for name in failed)

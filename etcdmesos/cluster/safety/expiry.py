@@ -26,22 +26,28 @@ from etcdmesos.units import iso
 
 
 def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
-    """Decide whether to kill the task of a voter whose certificates have expired."""
+    """Decide whether to kill the task of a voter whose certificates have expired.
+
+    A restart is the last resort, after the member has rejected a new certificate.  Members restart
+    one at a time, and not while clients may still depend on their votes.
+    """
     if (reason := recovery_blocker(model, member, now)) is not None:
         return Wait(reason)
     for operation in (Operation.RESTORE, Operation.RESEED, Operation.PAUSE):
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
     report = certificate_report(model, member)
-    if report is None or report.rejected_epoch != model.record.epoch:
+    rejected_new_certificate = report is not None and report.rejected_epoch == model.record.epoch
+    if not rejected_new_certificate:
         return Wait(Reason(Code.RENEWING_CERTIFICATE, member=member.name))
-    config = voters(model.record)
-    for other in config:
+    all_voters = voters(model.record)
+    for other in all_voters:
         if _restarting(model, other, now):
             return Wait(Reason(Code.RESTARTING_EXPIRED, member=other.name))
-    # An expired member still votes over the connections that it already has.
-    unseen = tuple(m.name for m in config if may_serve_unseen(model, m, now))
-    if unseen and not has_quorum(sum(answers(model, m) for m in config), len(config)):
+    # An expired member still votes over the connections that it already has.  A member that serves
+    # without answering this scheduler may need that vote.
+    unseen = tuple(m.name for m in all_voters if may_serve_unseen(model, m, now))
+    if unseen and not has_quorum(sum(answers(model, m) for m in all_voters), len(all_voters)):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
     if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
         return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
@@ -49,12 +55,17 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
 
 
 def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:
-    """Return whether clients of a member with -tls-optional need the vote of `member`."""
-    config, expired = voters(model.record), expired_voters(model, now)
-    voting = [m for m in config if m in expired or answers(model, m)]
-    others = sum(m != member for m in voting)
-    serving = has_quorum(len(voting), len(config)) and any(m.scheme == "http" for m in voting)
-    return serving and not has_quorum(others, len(config))
+    """Return whether stopping `member` would cost the quorum that serves clients without TLS.
+
+    With -tls-optional, such clients can still connect after the certificates have expired, and
+    expired members still vote over their existing connections.
+    """
+    all_voters = voters(model.record)
+    expired = expired_voters(model, now)
+    voting = [m for m in all_voters if m in expired or answers(model, m)]
+    other_votes = sum(m != member for m in voting)
+    serving = has_quorum(len(voting), len(all_voters)) and any(m.scheme == "http" for m in voting)
+    return serving and not has_quorum(other_votes, len(all_voters))
 
 
 def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
@@ -73,21 +84,26 @@ def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
 
 
 def _restarting(model: Model, member: Member, now: float) -> bool:
-    """Return whether the next restart has to wait for that of `member`.
+    """Return whether `member` is still restarting, so that the next restart has to wait.
 
-    Only one sandbox at a time is left without a task.  A member whose agent fails during its
-    restart delays the others by -reseed-timeout.
+    Mesos may delete a sandbox that has no task, so only one member at a time is left without one.
+    A member whose agent fails during its restart delays the others by -reseed-timeout.
     """
-    timeout, restart = reseed_timeout(model), model.restarts.get(member.name)
+    timeout = reseed_timeout(model)
+    restart = model.restarts.get(member.name)
     if model.is_being_killed(member) and not model.tasks[member.tasks[-1].id].unreachable:
         return True
-    if member.renewal and model.has_exited(member):
+    awaits_new_task = member.renewal and model.has_exited(member)
+    if awaits_new_task:
         return now < model.member_lost_at.get(member.name, model.mesos.subscribed_at) + timeout
-    # An earlier scheduler may have launched it.
-    since = model.mesos.subscribed_at if restart is None else restart.restarted_at
-    if not (restart or is_starting(model, member)) or now >= since + timeout:
+    # An earlier scheduler may have launched the new task.  The timeout then runs from the takeover.
+    launched_at = model.mesos.subscribed_at if restart is None else restart.restarted_at
+    has_new_task = restart or is_starting(model, member)
+    if not has_new_task or now >= launched_at + timeout:
         return False
     if answers(model, member) or expired_at(model, member, now) is not None:
-        return False
+        return False  # the restart has succeeded, or has not helped
+    if certificate_report(model, member) is None:
+        return True
     # etcd answers only once it has a quorum, so during an outage a valid certificate must suffice.
-    return certificate_report(model, member) is None or not locked_out(model, now)
+    return not locked_out(model, now)

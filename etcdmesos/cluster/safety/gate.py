@@ -147,6 +147,7 @@ _NOT_WHILE_CLOSED = (
 
 
 def _grant_unless(reason: Reason | None) -> Verdict:
+    """Grant an act, unless there is a `reason` to wait."""
     return Granted() if reason is None else Wait(reason)
 
 
@@ -155,38 +156,48 @@ def _grant_if(decided: bool) -> Verdict:
     return Granted() if decided else Wait(Reason(Code.NOT_DECIDED))
 
 
+def _deny() -> Verdict:
+    """Deny an act that no rule allows, without a more specific reason."""
+    return _grant_if(decided=False)
+
+
 def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
-    """Decide whether to kill the task of a member, a leftover or a stray."""
+    """Decide whether to kill a task, whether it belongs to a member, a former member or neither."""
     record, member = model.record, model.record.member_of_task(act.task_id)
     if record.uninstalling:
         return Granted()
     if (leftover := record.leftover_of_task(act.task_id)) is not None:
+        # The task keeps a former member's data.  Kill it only if its etcd cannot be stopped
+        # otherwise, or to repeat an earlier kill.
         return _grant_if(ignores_hold(model, leftover) or act.task_id in model.pending_kills)
     if member is None:
         return _may_stop_stray(model, act.task_id, now)
     reseed, restore = record.reseed, record.restore
-    unconfirmed = (
+    ignores_reseed_stop = (
         reseed is not None
         and reseed.stage is not ReseedStage.RELEASING
         and member.name in reseed.disobedient
     )
-    abandoned = member.step is Step.REMOVING and (
+    # A member of an abandoned bootstrap or restore has no acknowledged writes.
+    start_was_abandoned = member.step is Step.REMOVING and (
         not record.served or (restore is not None and restore.stage is RestoreStage.ENDING)
     )
     if (
-        unconfirmed
-        or abandoned
-        or READS_ONLY in member.launch_config
-        or act.task_id in model.pending_kills
+        ignores_reseed_stop
+        or start_was_abandoned
+        or READS_ONLY in member.launch_config  # the task runs no etcd
+        or act.task_id in model.pending_kills  # an earlier kill is repeated
     ):
         return Granted()
     if (failure := down_reason(model, member)) is not None:
         return _may_stop_failing(model, member, failure, now)
     if member in expired_voters(model, now):
         return expiry.may_stop_expired(model, member, now)
+    # Any other member is stopped only for a planned restart, and if the rest are a quorum.
     size = len(voters(record))
-    if not member.renewal or not has_quorum(size - 1, size):
-        return _grant_if(False)
+    restart_planned = bool(member.renewal)
+    if not restart_planned or not has_quorum(size - 1, size):
+        return _deny()
     return _grant_unless(
         operation_blocker(model, Operation.RESTART, now) or disruption_blocker(model, now)
     )
@@ -197,27 +208,32 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
 
     A new task may fix a crash, but it cannot fix a full disk.
     """
-    attempt = model.record.reseed or active_restore(model)
-    if failure is Down.DISK_FULL or attempt or model.active_pause(now) is not None or closed(model):
-        return _grant_if(False)
+    recovering = model.record.reseed or active_restore(model)
+    if (
+        failure is Down.DISK_FULL
+        or recovering
+        or model.active_pause(now) is not None
+        or closed(model)
+    ):
+        return _deny()
     if member.corrupt and failure is not Down.DATA_GONE:
-        return _grant_if(False)  # its executor keeps the data
+        return _deny()  # its executor keeps the corrupt data
     if failure is Down.DATA_GONE or serves_without(model, member, now):
         return Granted()
+    # The others are not known to serve, so the cluster may need this member's data.
     if failure is Down.CRASHING and model.record.reseed_failures:
-        return Granted()  # etcd could not run on a copy of the data either
+        return Granted()  # a reseed has failed, so etcd could not run on a copy of the data either
     return _grant_if(failure is Down.CRASHING and _other_flags_may_help(model, member))
 
 
 def _other_flags_may_help(model: Model, member: Member) -> bool:
     """Return whether a new task for `member` would get other flags, and may be tried now.
 
-    Without a quorum every sandbox is needed, so only one sandbox at a time is left without a task.
+    Without a quorum every member's data is needed.  Mesos may delete a sandbox that has no task, so
+    only one member at a time is left without one.
     """
-    restarts, wanted = (
-        model.restarts.get(member.name),
-        current_launch_config(model.record, model.settings),
-    )
+    restarts = model.restarts.get(member.name)
+    wanted = current_launch_config(model.record, model.settings)
     if not member.launch_config or (restarts is not None and restarts.tries >= MAX_RESTARTS):
         return False
     killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
@@ -226,10 +242,19 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
 
 
 def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
-    """Decide whether to kill a task that is no longer a member, which releases its sandbox."""
+    """Decide whether to kill a task that is no longer a member, which releases its sandbox.
+
+    Without a quorum, that sandbox may have the newest copy of the data.  The executor is then asked
+    for its revision first, and the task stays if no other copy is as new.
+    """
     restore = active_restore(model)
-    replaced = restore is not None and (restore.by_operator or bool(model.record.members))
-    if replaced or not model.record.served or assess(model, now).serving:
+    # The operator has chosen a backup over any other data, or the restore has launched its member.
+    backup_replaces_data = restore is not None and (
+        restore.by_operator or bool(model.record.members)
+    )
+    never_served_clients = not model.record.served
+    # A quorum that serves has every acknowledged write.
+    if backup_replaces_data or never_served_clients or assess(model, now).serving:
         return Granted()
     if model.awaits_copy_report(task_id, now):
         return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
@@ -247,14 +272,16 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
     """
     entry, listing = act.entry, model.membership.member_list
     if entry.learner or not entry.name:
-        return Granted()  # it never voted
+        return Granted()  # it never voted: etcd lists a member without a name until it has started
     serving = serving_ids(model, now)
     remaining = [e for e in listing.members if not e.learner and e != entry] if listing else []
-    # A corrupt member still votes.  It is removed next, if an intact voter is left.
+    # A corrupt member still votes, so it counts towards the quorum.  But it is removed next, so at
+    # least one intact voter must remain.
     agreeing = assess(model, now).agreeing
     voting = serving | {m.id for m in model.record.members if m.corrupt and m.name in agreeing}
     any_intact = any(e.id in serving for e in remaining)
-    if not (any_intact and has_quorum(sum(e.id in voting for e in remaining), len(remaining))):
+    keeps_quorum = has_quorum(sum(e.id in voting for e in remaining), len(remaining))
+    if not (any_intact and keeps_quorum):
         return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
     if entry.id not in serving:
         return Granted()
@@ -284,10 +311,15 @@ def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Ver
 
 
 def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
+    """Grant stopping all writes if a closure is saved, and is not being undone."""
     return _grant_if(model.record.closure is not None and not model.record.closure.reopening)
 
 
 def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
+    """Grant disarming the alarm of this cluster's closure, or one inherited from another cluster.
+
+    A cluster that was restored from a closed one inherits that alarm with the snapshot.
+    """
     inherited = act.alarm != closing_alarm(model.record.cluster_id)
     return _grant_if(is_closing(act.alarm) and (inherited or model.record.closure is not None))
 
@@ -302,32 +334,43 @@ def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float)
 
 
 def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
+    """Decide whether to begin a reseed, automatically or at the operator's request."""
     rule = recovery.may_reseed_for_operator if act.by_operator else recovery.may_reseed
     return rule(model, now)
 
 
 def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
+    """Grant stopping a member's etcd in the stages of a reseed that need it, except on the seed."""
     reseed = model.record.reseed
-    idle = reseed is None or reseed.stage in (ReseedStage.MEASURING, ReseedStage.RELEASING)
-    return _grant_if(not idle and act.member != seed_of(model.record))
+    stages_without_hold = (ReseedStage.MEASURING, ReseedStage.RELEASING)
+    members_must_stop = reseed is not None and reseed.stage not in stages_without_hold
+    return _grant_if(members_must_stop and act.member != seed_of(model.record))
 
 
 def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) -> Verdict:
-    rested = model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
-    return _grant_if(model.record.reseed is None and (rested or not act.before))
+    """Grant deleting the old data that reseeds left, after the cluster has long been healthy."""
+    healthy_long_enough = (
+        model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
+    )
+    only_lists_files = not act.before  # no generation is below 0, so nothing is deleted
+    return _grant_if(model.record.reseed is None and (healthy_long_enough or only_lists_files))
 
 
 def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
     """Decide whether a former member's volume is no longer needed."""
-    volume, record, unix_now = act.volume, model.record, model.unix_time(now)
+    volume = act.volume
+    record = model.record
+    unix_now = model.unix_time(now)
     if record.uninstalling:
         return Granted()
     if any(m.name == volume.member and m.volume for m in (*record.members, *record.lost_members)):
-        return _grant_if(False)
+        return _deny()  # the record still has a member with this volume
     if (leftover := record.leftover(volume.member)) is not None and not leftover.released:
-        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member))
+        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member))  # its data is still kept
     if unix_now < volume.until:
-        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), now + volume.until - unix_now)
+        kept_until = now + volume.until - unix_now
+        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), kept_until)
+    # If the cluster has served clients and has no quorum now, the volume may have the last copy.
     if volume.disposable or not record.served or assess(model, now).serving:
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
@@ -347,6 +390,8 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     settings, catalogue = model.settings.backups, model.backups.catalogue
     if settings is None or catalogue is None or missing_backups(model):
         return ()
+    # Keep the backups that undo a restore, hold a former member's data, are being drilled, or have
+    # the newest part of the change log.
     needed = {restored.before for restored in model.record.restores}
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
@@ -354,8 +399,8 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     protections = in_force(model)
     if protections.change_log_interval:
         needed |= copies.log_holders(model)
-    own_origin = origin_of(model.record.framework_id)
-    return _expired(catalogue, settings, protections.retentions, own_origin, needed)
+    framework_hash = origin_of(model.record.framework_id)
+    return _expired(catalogue, settings, protections.retentions, framework_hash, needed)
 
 
 @memoised
@@ -363,20 +408,24 @@ def _expired(
     catalogue: Catalogue,
     settings: BackupSettings,
     retentions: tuple[Retention, ...],
-    own_origin: str,
+    framework_hash: str,
     needed: set[str],
 ) -> tuple[str, ...]:
-    size = next(
-        (backup.size for backup in catalogue.backups if origin_in(backup.name) == own_origin), 0
-    )
+    """Return the framework's backups that are not `needed` and that no retention keeps.
 
-    def past(retention: Retention) -> tuple[str, ...]:
-        apart = 2 * (retention.interval + settings.timeout_for_size(size))
-        return expired(catalogue, retention.keep, own_origin, apart, retention.interval)
+    Both this scheduler's own retention and the cluster's saved `retentions` apply.
+    """
+    own_backups = (b for b in catalogue.backups if origin_in(b.name) == framework_hash)
+    backup_size = next((backup.size for backup in own_backups), 0)
 
-    old, *by_others = map(past, dict.fromkeys((settings.retention, *retentions)))
-    deletable = set(old).intersection(*by_others) - needed
-    return tuple(name for name in old if name in deletable)
+    def expired_under(retention: Retention) -> tuple[str, ...]:
+        # A longer gap between two backups means that a clock jumped, or that none were taken.
+        max_gap = 2 * (retention.interval + settings.timeout_for_size(backup_size))
+        return expired(catalogue, retention.keep, framework_hash, max_gap, retention.interval)
+
+    by_flags, *by_others = map(expired_under, dict.fromkeys((settings.retention, *retentions)))
+    deletable = set(by_flags).intersection(*by_others) - needed
+    return tuple(name for name in by_flags if name in deletable)
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
@@ -416,16 +465,16 @@ def stop_task(context: Context, act: acts.StopTask) -> Context:
     Mesos does not enforce a KILL.  Soon after the grace period, the gate repeats it with a SHUTDOWN
     of the executor, which the agent does enforce.
     """
-    model, now, previous = context.model, context.now, context.model.pending_kills.get(act.task_id)
+    model, now = context.model, context.now
+    previous = model.pending_kills.get(act.task_id)
     if previous is not None and now < previous.retry_at:
         return context.wake_by(previous.retry_at)
     if not allows(model, act, now):
         return context
     retry_at = now + model.settings.grace + model.settings.kill_again
     kill = PendingKill(agent_id=act.agent_id, executor_id=act.executor_id, retry_at=retry_at)
-    context = context.update(pending_kills={**model.pending_kills, act.task_id: kill}).wake_by(
-        retry_at
-    )
+    context = context.update(pending_kills={**model.pending_kills, act.task_id: kill})
+    context = context.wake_by(retry_at)
     grace = model.settings.grace
     context = context.emit(c.Kill(task_id=act.task_id, agent_id=act.agent_id, grace_seconds=grace))
     if previous is None and not act.force:
@@ -479,7 +528,10 @@ def disarm(context: Context, alarm: Alarm, through: Member, every: float | None 
 
 
 def drop_leftover(context: Context, act: acts.DropLeftover) -> Context:
-    """Remove a leftover from the record.  Its task becomes a stray."""
+    """Remove a former member's kept data from the record.
+
+    Its task then belongs to nothing in the record, and is killed like any other such task.
+    """
     if not allows(context.model, act, context.now):
         return context
     kept = (other for other in context.model.record.leftovers if other.name != act.leftover.name)
@@ -487,7 +539,10 @@ def drop_leftover(context: Context, act: acts.DropLeftover) -> Context:
 
 
 def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
-    """Keep only the backup of a leftover.  Its task becomes a stray."""
+    """Free the task and the volume of a former member, and keep only the backup of its data.
+
+    The task then belongs to nothing in the record, and is killed like any other such task.
+    """
     if not allows(context.model, act, context.now):
         return context
     return with_leftovers(context, evolve(act.leftover, released=True))
@@ -498,14 +553,15 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
     reseed = model.record.reseed
     if reseed is None or not allows(model, acts.HoldMember(member), now):
         return None
-    in_force = model.record.generation
     return orders.Hold(
-        **command_fields(model, member), in_force=in_force, at_once=reseed.cluster_was_serving
+        **command_fields(model, member),
+        in_force=model.record.generation,
+        at_once=reseed.cluster_was_serving,  # a rollback kills etcd without a grace period
     )
 
 
 def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
-    """Return the command that stops the etcd of a leftover, or None if it is not granted."""
+    """Return the command that stops the etcd of a former member, or None if it is not granted."""
     if not allows(model, act, now):
         return None
     task, epoch, generation = act.leftover.task, model.record.epoch, model.record.generation
@@ -517,7 +573,8 @@ def seed_order(
 ) -> orders.Order | None:
     """Return the command that starts a new cluster from the snapshot `sha256`, if it is granted."""
     restorer = model.settings.artifacts.restorer
-    # If a scheduler without the tool took over, the stage ends by its time limit.
+    # A scheduler without a restore tool may have taken over.  It sends nothing, and the seeding
+    # stage then times out.
     if restorer is None or not allows(model, acts.StartSeed(member), now):
         return None
     fields = command_fields(model, member)
@@ -528,7 +585,10 @@ def seed_order(
 
 
 def discard_order(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
-    """Return the command that lists set-aside data and deletes the old part, if it is granted."""
+    """Return the command to list the data that reseeds left in a sandbox, or None if not granted.
+
+    The command also deletes the data of the generations below `act.before`.
+    """
     if not allows(model, act, now):
         return None
     record, task = model.record, act.member.tasks[-1]
@@ -550,12 +610,14 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     volumes: list[FormerMemberVolume] = []
     for volume in record.volumes_left:
         claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
-        granted = allows(model, acts.DestroyVolume(volume), context.now)
-        claimed = [r for r in offer.resources if _belongs_to(r, claim, with_data=granted)]
-        volumes.append(evolve(volume, asked=unix_now) if claimed and granted else volume)
+        may_destroy = allows(model, acts.DestroyVolume(volume), context.now)
+        claimed = [r for r in offer.resources if _belongs_to(r, claim, with_data=may_destroy)]
+        # Save when Mesos was asked to destroy the volume.
+        volumes.append(evolve(volume, asked=unix_now) if claimed and may_destroy else volume)
         released += claimed
     if not released:
         return None
+    # A destroyed volume leaves reserved disk space behind, which is released too.
     plain = (without_volume(resource) if volume_id(resource) else resource for resource in released)
     return context.update_record(volumes_left=tuple(volumes)).emit(
         c.DestroyVolumes(
@@ -567,6 +629,7 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
 
 
 def _belongs_to(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
+    """Return whether `resource` is reserved for `claim`.  A volume counts only if `with_data`."""
     if volume_id(resource):
         return with_data and volume_id(resource) == claim.volume_id
     return claim_of(resource) == claim

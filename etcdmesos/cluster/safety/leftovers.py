@@ -13,12 +13,18 @@ from etcdmesos.cluster.state.record import Leftover
 
 
 def expires(leftover: Leftover) -> bool:
-    """Return whether `leftover.until` applies.  A possible last copy of a write never expires."""
+    """Return whether a former member's data may be deleted after the time `leftover.until`.
+
+    Data that may be the last copy of a write never expires.
+    """
     return bool(leftover.backup) or leftover.removed_as_corrupt
 
 
 def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
-    """Grant an eviction if a new member needs the capacity and the target has the snapshot."""
+    """Grant freeing a former member's task and volume if a new member needs the capacity.
+
+    The backup target must have a snapshot of the data.
+    """
     leftover = act.leftover
     listed = leftover.backup in copies.installation(model).by_name
     if listed and out_of_capacity(model, now) and leftover.name in blocking_placement(model, now):
@@ -27,17 +33,21 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
 
 
 def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
-    """Grant dropping a leftover if no write is lost with it, or the operator accepts the loss."""
-    leftover, unix_now = act.leftover, model.unix_time(now)
-    last_look = unix_now >= leftover.until or leftover.removed_as_corrupt
-    gone = last_look and just_missed(model, leftover.member, now) and not leftover.backup
-    if act.by_operator or gone or 0 < leftover.revision <= leftover.base:
+    """Grant deleting a former member's data if no write is lost, or the operator accepts that."""
+    leftover = act.leftover
+    unix_now = model.unix_time(now)
+    # Missing data may turn up, so it is searched for until its time is up, unless it is corrupt.
+    search_may_end = unix_now >= leftover.until or leftover.removed_as_corrupt
+    gone = search_may_end and just_missed(model, leftover.member, now) and not leftover.backup
+    # The next cluster started from the revision `base`.  A revision of 0 was not measured yet.
+    cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
+    if act.by_operator or gone or cluster_has_all_its_writes:
         return Granted()
     kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not expires(leftover):
         return Wait(kept)
     if unix_now < leftover.until:
-        return Wait(kept, now + leftover.until - unix_now)
-    listed = leftover.backup in copies.installation(model).by_name
-    expendable = listed or leftover.released or leftover.removed_as_corrupt
+        return Wait(kept, until=now + leftover.until - unix_now)
+    backed_up = leftover.backup in copies.installation(model).by_name
+    expendable = backed_up or leftover.released or leftover.removed_as_corrupt
     return Granted() if expendable and assess(model, now).serving else Wait(kept)

@@ -13,17 +13,18 @@ from etcdmesos.cluster.state.model import Model
 
 
 def wait_for_look(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
-    """Wait until executors have just looked for all missing data of members.
+    """Wait until executors have just searched again for all missing data of members.
 
-    An agent that makes no offer is unreachable, so -reseed-timeout applies.  After an operator's
-    request, it only gets the time that an offer takes.
+    A search needs an offer.  An agent that makes none is unreachable, so -reseed-timeout applies.
+    After an operator's request, the agent only gets the time that an offer takes.
     """
     members = model.record.members
     if looking := tuple(member.name for member in members if is_looking(model, member)):
         return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
-    timeout = model.settings.elsewhere if by_operator else reseed_timeout(model)
+    offer_timeout = model.settings.elsewhere
+    timeout = offer_timeout if by_operator else reseed_timeout(model)
     deadlines = {
-        member.name: _deadline(model, min(now, look_of(model, member).due_at), timeout)
+        member.name: _search_deadline(model, min(now, look_of(model, member).due_at), timeout)
         for member in members
         if member.data_gone and may_turn_up(model, member) and not just_missed(model, member, now)
     }
@@ -33,19 +34,22 @@ def wait_for_look(model: Model, now: float, *, by_operator: bool = False) -> Wai
     return Wait(Reason(Code.LOOKING_FOR_DATA, members=names), max(deadlines.values()))
 
 
-def _deadline(model: Model, due_at: float, timeout: float) -> float:
+def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
+    """Return until when to wait for a search for missing data that became due at `due_at`."""
     if due_at == -math.inf:
-        return due_at  # the member was declared dead
-    # A look may be overdue only because a pause, a restore or an earlier stage did not allow it.
+        return due_at  # the member was declared dead, so do not wait
+    # A search may be overdue only because a pause, a restore or an earlier stage did not allow it.
+    # The agent then still gets the time to make an offer.
     allowed_since = max(model.phase_since, model.reseed_view.since)
-    return max(due_at + timeout, allowed_since + model.settings.elsewhere)
+    offer_timeout = model.settings.elsewhere
+    return max(due_at + timeout, allowed_since + offer_timeout)
 
 
 def wait_for_more_data(model: Model, now: float) -> Wait | None:
-    """Wait for the other members after the data of one has turned up.
+    """Wait for the other members' missing data after the data of one member has turned up.
 
-    An operator mounts the disks one by one.  A reseed from the first would replace an intact
-    cluster.
+    An operator mounts the disks one by one.  A reseed from the first disk would replace a cluster
+    that is about to be intact again.
     """
     until = model.member_returned_at + reseed_timeout(model)
     members = model.record.members

@@ -40,7 +40,7 @@ def in_progress(model: Model, operation: Operation, now: float) -> bool:
 
 def operation_blocker(model: Model, operation: Operation, now: float) -> Reason | None:
     """Return a blocker if an operation more urgent than `operation` is in progress, or None."""
-    for other, running in _IN_PROGRESS.items():
+    for other, running in _IN_PROGRESS.items():  # most urgent first
         if other is operation:
             break
         if running(model, now):
@@ -57,6 +57,7 @@ def closed(model: Model) -> bool:
 
 
 def _restoring(model: Model, _now: float) -> bool:
+    """Return whether a backup is being restored, after a loss or over the running cluster."""
     reseed = model.record.reseed
     return active_restore(model) is not None or (reseed is not None and reseed.is_rollback)
 
@@ -72,7 +73,7 @@ def restarting(model: Model, member: Member, now: float) -> bool:
     return stopped and reason_to_replace(model, member, now) is None
 
 
-def _restarting(model: Model, now: float) -> bool:
+def _any_member_restarting(model: Model, now: float) -> bool:
     return any(restarting(model, member, now) for member in model.record.members)
 
 
@@ -82,7 +83,7 @@ _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.RESTORE: _restoring,
     Operation.RESEED: lambda model, _: reseed_pending(model),
     Operation.MEMBERSHIP: lambda model, _: membership_changing(model),
-    Operation.RESTART: _restarting,
+    Operation.RESTART: _any_member_restarting,
     Operation.PAUSE: lambda model, now: model.active_pause(now) is not None,
     Operation.PREPARE_RESTORE: lambda model, _: model.pending_rollback() is not None,
     Operation.DEFRAGMENT: lambda model, _: model.defrag is not None and model.defrag.in_progress,

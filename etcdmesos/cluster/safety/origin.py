@@ -45,7 +45,11 @@ The first value applies after a read has failed, and the second while the first 
 
 
 def may_bootstrap_empty(model: Model, now: float) -> Verdict:
-    """Grant `BootstrapEmpty` if the four conditions of this module hold."""
+    """Decide whether to bootstrap an empty cluster.
+
+    The record must be new, and must not expect data from elsewhere.  Neither Mesos nor the backup
+    target may show an earlier cluster with this name, which an empty one would replace.
+    """
     record = model.record
     if (reason := new_cluster_blocker(model)) is not None:
         return Wait(reason)
@@ -57,7 +61,12 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
 
 
 def may_use_origin_flag(model: Model, now: float) -> Verdict:
-    """Grant `UseOriginFlag` if the last two conditions of this module hold."""
+    """Decide whether to start a new cluster with -restore-from or -adopt.
+
+    Mesos must show no earlier cluster with this name, and the backup target none that has already
+    used the same flag.  Otherwise a forgotten flag would replace a cluster with the data that it
+    began with.
+    """
     if (reason := new_cluster_blocker(model) or blocking_timelines(model)) is not None:
         return Wait(reason)
     return wait_for_target(model, now) or Granted()
@@ -71,6 +80,7 @@ def awaits_flag(model: Model) -> bool:
     if source is None or not awaits(record, Origin.BACKUP):
         return False
     restore = record.restore
+    # A failed restore is tried again only if the flag now names another source.
     return restore is None or (restore.stage is RestoreStage.FAILED and restore.source != source)
 
 
@@ -83,13 +93,15 @@ def _restores_by_flag(record: Record) -> bool:
 
 
 def unchecked_flag_blocker(model: Model) -> Reason | None:
-    """Return a blocker if -restore-from reads this cluster's target, and that is not listed yet.
+    """Return a blocker if -restore-from reads this cluster's target before that has been listed.
 
-    The restore began after the time limit.  The target may answer it before the next listing.
+    The list shows whether an earlier cluster has already used the flag.  The restore began without
+    it, because the wait for the target timed out.  If the target returns, the restore could
+    otherwise read its backup before the next listing.
     """
     restore = model.record.restore
     if restore is None or restore.source.path or restore.source.folder:
-        return None
+        return None  # nothing is restored from this cluster's own target
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
     return Reason(Code.BACKUPS_NOT_READ) if unlisted and _restores_by_flag(model.record) else None
 
@@ -101,21 +113,24 @@ def blocking_timelines(model: Model) -> Reason | None:
     if model.record.origin is not Origin.EMPTY:
         flag = notes_of(model.record).origin_flag
         return Reason(Code.ORIGIN_FLAG_USED, backups=",".join(names), flag=flag)
-    missing = "-backup-url" if model.settings.backups is None else ""
-    return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing)
+    missing_flag = "-backup-url" if model.settings.backups is None else ""
+    return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing_flag)
 
 
 def unended_backups(model: Model) -> tuple[str, ...]:
-    """Return the newest backup of each timeline that blocks a new cluster.
+    """Return the newest backup of each earlier cluster that blocks a new one with this name.
 
-    A timeline that has vanished still blocks it, because its folder may not be mounted.
+    A cluster that was never uninstalled or abandoned blocks an empty bootstrap.  It blocks
+    -restore-from or -adopt only if it has used the same flag.
     """
     record = model.record
-    undecided = is_new(record) and (record.restore is None or _restores_by_flag(record))
-    if record.origin is Origin.ESTABLISHED or not (undecided or awaits_flag(model)):
+    not_started = is_new(record) and (record.restore is None or _restores_by_flag(record))
+    if record.origin is Origin.ESTABLISHED or not (not_started or awaits_flag(model)):
         return ()
+    # Each backup's name contains the hash of its framework's ID.
     catalogue = model.backups.catalogue
     listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
+    # A cluster whose backups have vanished still blocks, because their folder may not be mounted.
     names = {name for name in record.unended_backups if origin_in(name) not in listed}
     names.update(
         backup.name
@@ -126,7 +141,11 @@ def unended_backups(model: Model) -> tuple[str, ...]:
 
 
 def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> bool:
-    """Return whether the cluster of `backup` has used the flag that the new record waits for."""
+    """Return whether the cluster of `backup` used the -restore-from or -adopt that is given now.
+
+    `listed_origins` are the hashed IDs of the frameworks that have backups at this cluster's
+    target.
+    """
     if backup.origin_flags:
         return notes_of(model.record).origin_flag in backup.origin_flags
     # Earlier versions stored only the name of the backup that was restored.
@@ -134,12 +153,17 @@ def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> 
     if source is None or source.at is not None or not backup.restored_from:
         return False
     if source.newest:
+        # `latest` names no backup.  Assume a match if both it and that backup are from elsewhere.
         return not source.own and origin_in(backup.restored_from) not in listed_origins
     return source.within_folder.name == backup.restored_from
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
-    """Return whether an operator has ended the timeline whose newest backup is `backup`."""
+    """Return whether an operator has given up the earlier cluster whose newest backup is `backup`.
+
+    That is so if it was uninstalled or forgotten, or if the flags ask to start empty despite
+    `backup`.
+    """
     return backup in model.settings.start_empty or origin_in(backup) in model.endings.ended_origins
 
 
@@ -155,9 +179,12 @@ def wait_for_target(model: Model, now: float) -> Wait | None:
 
 
 def with_origin(record: Record, settings: Settings) -> Record:
-    """Return `record` with the origin that the flags select.  Only a new record is changed."""
+    """Return `record` with the source of its data: -rebuild-record, -adopt or -restore-from.
+
+    Only a record that has no cluster yet is changed.
+    """
     if is_new(record) and settings.origin_flag not in ("", notes_of(record).origin_flag):
-        # What blocked the former request does not block this one.
+        # The flag is new or has changed, so the backups that blocked the former one do not apply.
         flag = settings.origin_flag if settings.backups else ""
         record = with_notes(evolve(record, unended_backups=()), origin_flag=flag)
     if not is_new(record) or record.restore is not None:
@@ -172,7 +199,11 @@ def with_origin(record: Record, settings: Settings) -> Record:
 
 
 def note_existing_cluster(context: Context) -> Context:
-    """Save that a cluster with this name exists, because its data outlives its tasks."""
+    """Forbid an empty bootstrap permanently if another framework with this name has tasks.
+
+    This is saved in the record, because that cluster's data still exists after its tasks have
+    exited.
+    """
     model = context.model
     if (
         model.may_change_record

@@ -74,7 +74,8 @@ from etcdmesos.statemachine.asking import exponential_backoff
 def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     """Decide whether to begin a reseed that the operator requested.
 
-    The request confirms only that unreachable members do not serve.
+    The request confirms only that unreachable members do not serve.  It does not replace the other
+    conditions, such as the loss of quorum.
     """
     if not quorum_gone(model, now):
         serving = assess(model, now).serving
@@ -82,6 +83,7 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
     if model.settings.artifacts.restorer is None:
         return Wait(Reason(Code.NO_RESTORE_TOOL))
     voting = (m for m in external_members(model.record) if m in voters(model.record))
+    # A reseed cannot stop a voter that runs outside Mesos.
     if external := tuple(m.name for m in voting if not model.has_exited(m)):
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
     if not reachable_members(model):
@@ -89,11 +91,15 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
             m.name for m in model.record.members if m.tasks and not model.has_exited(m)
         )
         return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
-    return Granted(unproven=True)
+    return Granted(unproven=True)  # nothing proves that unreachable members have stopped
 
 
 def may_reseed(model: Model, now: float) -> Verdict:
-    """Decide whether to begin a reseed automatically."""
+    """Decide whether to begin a reseed automatically.
+
+    A reseed can lose writes, so it is the last resort.  It waits while the members could still
+    recover with their own data, or a newer copy than theirs may exist.
+    """
     settings, watch = model.settings, model.quorum_watch
     if watch is not None and (awaited := members_awaited(model, now)):
         # Their own data has every acknowledged write; a seed's may not.
@@ -106,19 +112,24 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
-    if (intact := _intact_data_blocker(model, now, "reseed") or _down_with_data(model)) is not None:
+    if (
+        intact := _intact_data_blocker(model, now, "reseed") or _full_disk_or_crash_blocker(model)
+    ) is not None:
         return Wait(intact)
-    search = change_log.failed_search(model)
-    newer = unreadable_copy(model, search)
+    failed_search = change_log.failed_search(model)
+    unreadable = unreadable_copy(model, failed_search)
     # A member with newer data may have returned since the last attempt.
     reachable_revision = max(
         copies.copy_of_member(model, member).revision for member in reachable_members(model)
     )
-    if newer is not None and newer.about["has"] > reachable_revision:
-        return Wait(newer)
-    may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
-    if may_be_newer and in_force(model).proven_reseed:
-        cause = search.failure if search else missing_backups(model)
+    if unreadable is not None and unreadable.about["has"] > reachable_revision:
+        return Wait(unreadable)  # "has" is the revision of the unreadable copy
+    # A scheduler that has followed the cluster's changes knows what an unreadable target has.
+    target_may_be_newer = failed_search or (
+        backups_unreadable(model) and not change_log.followed(model)
+    )
+    if target_may_be_newer and in_force(model).proven_reseed:
+        cause = failed_search.failure if failed_search else missing_backups(model)
         return Wait(Reason(Code.BACKUPS_UNREADABLE, said=cause))
     if (unknown := _policy_unknown(model)) is not None:
         return Wait(unknown)
@@ -143,7 +154,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         model, watch.waiting_since, now
     ):
         return wait
-    # Each copy is waited for, and members that have just returned get time to elect a leader.
+    # Each voter that was just lost gets -reseed-timeout to return with its data.  A majority that
+    # has just returned gets time to elect a leader.
     deadlines = [
         model.member_lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)
     ]
@@ -156,7 +168,11 @@ def may_reseed(model: Model, now: float) -> Verdict:
 
 
 def _policy_unknown(model: Model) -> Reason | None:
-    """Return a blocker until a rebuilt record has the reseed policy from the target, or None."""
+    """Return a blocker until a rebuilt record has the reseed policy from the target, or None.
+
+    The lost record may have forbidden an automatic reseed.  The manifests of the backups have a
+    copy of its policy.
+    """
     view = model.backups
     if model.settings.backups is None or not notes_of(model.record).backups_unknown:
         return None
@@ -168,40 +184,48 @@ def _policy_unknown(model: Model) -> Reason | None:
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     """Apply -reseed-policy and -reseed-timeout to voters that are neither dead nor reachable."""
     settings = model.settings
-    unproven = not in_force(model).proven_reseed
-    possible, ended = configurations(model.record), dead_names(model)
-    if quorum_impossible(possible, ended, frozenset()):
+    unproven = not in_force(model).proven_reseed  # the policy allows a reseed without proof
+    configs = configurations(model.record)
+    dead = dead_names(model)
+    if quorum_impossible(configs, dead, held=frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
     readdressed = readdressed_names(model)
-    unreachable = may_still_serve(possible, ended, reachable)
+    unreachable = may_still_serve(configs, dead, held=reachable)
+    # Waiting is pointless if no voter is missing, and too many cannot rejoin from a new address.
     all_present = not unreachable and not _loss_unreported(model)
-    if all_present and quorum_impossible(possible, ended, readdressed):
+    if all_present and quorum_impossible(configs, dead, held=readdressed):
         names = tuple(sorted(readdressed))
         return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), unproven)
-    others = () if quorum_impossible(possible, ended, reachable) else unreachable
-    if others and not unproven:
-        return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=others))
-    if in_contact := _not_declared_unreachable(model, others):
+    # The reseed stops the reachable voters.  The others matter if they could be a quorum alone.
+    rival_voters = () if quorum_impossible(configs, dead, held=reachable) else unreachable
+    if rival_voters and not unproven:
+        return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=rival_voters))
+    if in_contact := _not_declared_unreachable(model, rival_voters):
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
-    # A reseed would stop members that are reading their data, and read the same data again.
+    # Members that are loading their data get more time.  A reseed would stop them, only to load the
+    # same data again.
     loaders = [member for member in model.record.members if is_loading(model, member)]
     timeout = reseed_timeout(model)
-    if _complete_a_quorum(model, loaders, possible):
-        timeout += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
-    if now < (at := since + timeout):
-        return Wait(Reason(Code.RESEED_TIMEOUT, members=others, left=at - now), at)
+    if _would_complete_quorum(model, loaders, configs):
+        load_seconds = model.restarted_intact
+        timeout += max(load_seconds.get(m.name, settings.load_limit) for m in loaders)
+    if now < (until := since + timeout):
+        return Wait(Reason(Code.RESEED_TIMEOUT, members=rival_voters, left=until - now), until)
     outage = float(round(now - writes_stopped_at(model, now)))
     return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven)
 
 
 def _loss_unreported(model: Model) -> bool:
-    """Return whether a silent member's task is still healthy in Mesos.  Its machine may be off."""
+    """Return whether a member fails its probes while Mesos still reports its task as healthy.
+
+    Its machine may be off, and Mesos may not have noticed yet.
+    """
     silent = (member for member in reachable_members(model) if is_silent(model, member))
     return any(status.healthy for member in silent for status in statuses(model, member))
 
 
-def _complete_a_quorum(
+def _would_complete_quorum(
     model: Model, members: Iterable[Member], possible: Iterable[Configuration]
 ) -> bool:
     """Return whether some of `members` are silent, and their return would give a quorum."""
@@ -214,7 +238,10 @@ def _complete_a_quorum(
 
 
 def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | None:
-    """Return a blocker if voters have their data on reachable agents but cannot start, or None."""
+    """Return a blocker if voters have their data on reachable agents but cannot start, or None.
+
+    `command` is the command that the message suggests to the operator: "reseed" or "restore".
+    """
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker
     if names := tuple(
@@ -227,22 +254,24 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     return None
 
 
-def _down_with_data(model: Model) -> Reason | None:
+def _full_disk_or_crash_blocker(model: Model) -> Reason | None:
     """Return a blocker if only full disks or etcd's crashes prevent a quorum, or None."""
     possible, reachable = configurations(model.record), reachable_members(model)
     full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
-    if _complete_a_quorum(model, full, possible):
+    if _would_complete_quorum(model, full, possible):
         hosts = tuple(dict.fromkeys(member.hostname for member in full))
         return Reason(Code.DISKS_FULL, members=tuple(m.name for m in full), hosts=hosts)
     crashing = [
-        m for m in reachable if down_reason(model, m) is Down.CRASHING and _readable(model, m)
+        m
+        for m in reachable
+        if down_reason(model, m) is Down.CRASHING and _data_may_be_readable(model, m)
     ]
-    if _complete_a_quorum(model, (*full, *crashing), possible):
+    if _would_complete_quorum(model, (*full, *crashing), possible):
         return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
     return None
 
 
-def _readable(model: Model, member: Member) -> bool:
+def _data_may_be_readable(model: Model, member: Member) -> bool:
     """Return False if the executor reports that the data has no readable cluster ID or revision."""
     report = copies.copy_report(model, member)
     return report is None or bool(report.cluster_id and report.revision)
@@ -271,41 +300,51 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     reseed = model.record.reseed
     assert reseed is not None
     automatic = not (reseed.by_operator or reseed.cluster_was_serving)
-    # If the record was rolled back, the target may have shown a stricter policy since the start.
+    # Check the policy again.  If the record was outdated when the reseed began, the backups'
+    # manifests may have shown a stricter policy since then.
     policy = in_force(model)
     if automatic and policy.manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
-    possible, ended, stopped = configurations(model.record), dead_names(model), held_names(model)
-    running = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
-    others = tuple(dict.fromkeys([*may_still_serve(possible, ended, stopped), *running]))
-    if quorum_impossible(possible, ended, stopped) and not running:
+    configs = configurations(model.record)
+    dead = dead_names(model)
+    held = held_names(model)
+    running_seeds = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
+    may_serve = tuple(dict.fromkeys([*may_still_serve(configs, dead, held), *running_seeds]))
+    if quorum_impossible(configs, dead, held) and not running_seeds:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
-    if not reseed.unproven or (automatic and policy.proven_reseed):
-        return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=others))
-    if in_contact := _not_declared_unreachable(model, others):
+    proof_required = not reseed.unproven or (automatic and policy.proven_reseed)
+    if proof_required:
+        return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=may_serve))
+    if in_contact := _not_declared_unreachable(model, may_serve):
         return Wait(Reason(Code.WAITING_FOR_END, members=in_contact))
-    return Granted(Reason(Code.MEMBERS_MAY_SERVE, members=others), unproven=True)
+    return Granted(Reason(Code.MEMBERS_MAY_SERVE, members=may_serve), unproven=True)
 
 
 def _majority_to_restart(model: Model) -> tuple[str, ...]:
-    """Return the held voters with usable data, if they are a quorum and not all were restarted."""
+    """Return the stopped voters to restart instead of a reseed, or () if there are none.
+
+    A quorum with usable data loses no writes, so it is restarted first.  That is not repeated if
+    each of these voters has already been restarted during this outage.
+    """
     intact = frozenset(
         member.name
         for member in voters(model.record)
         if (report := report_of(model, member))
-        and report.commit_index
+        and report.commit_index  # its raft log could be read
         and not down_reason(model, member)
         and not is_readdressed(model, member)
     )
-    quorum = any(
+    are_a_quorum = any(
         has_quorum(len(config & intact), len(config)) for config in configurations(model.record)
     )
-    return tuple(sorted(intact)) if quorum and intact.difference(model.restarted_intact) else ()
+    not_yet_restarted = intact.difference(model.restarted_intact)
+    return tuple(sorted(intact)) if are_a_quorum and not_yet_restarted else ()
 
 
 def _stopped(model: Model, name: str) -> bool:
+    """Return whether the member has left the record, has exited, or reports that etcd stopped."""
     member = model.record.member(name)
     return member is None or model.has_exited(member) or reports_state(model, member, *STOPPED)
 
@@ -319,16 +358,17 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     if command_failure(report_of(model, seed), Seed) or (
         model.has_exited(seed) and not has_data(model, seed)
     ):
-        return Granted()
+        return Granted()  # the command to start it failed, or its data is lost anyway
     restarts = model.restarts.get(seed.name)
     if seed not in reachable_members(model):
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
         if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
             return Granted(doubt)
         if lack_of(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
-            return Wait(doubt)
+            return Wait(doubt)  # its agent is reachable and has the data, so no timeout applies
         return by_policy(model, doubt, act.since, now)
     view, report = model.member_view(seed.name), copies.copy_report(model, seed)
+    # The record still has the old cluster's ID, so any other ID is that of the seed's new cluster.
     answers = [
         answer
         for answer in (view.latest, report)
@@ -360,19 +400,21 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     """Decide whether to restore a lost cluster automatically."""
     settings, record = model.settings, model.record
     if record.deferred_restore is not None and record.deferred_restore.by_operator:
+        # The operator has requested this restore.  Only a last search for missing data remains.
         return wait_for_look(model, now, by_operator=True) or Granted()
     if not settings.restore.automatic:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
         return Wait(Reason(Code.RESTORE_FAILED_BEFORE))
     if record.restores:
-        # The saved time may be from a clock that was ahead; it can't be later than the loss.
+        # Do not restore again soon after the last restore.  Its saved time may be from a clock that
+        # was ahead, but it cannot be later than this loss, with which the current phase began.
         restored_at = min(record.restores[-1].at - settings.wall_clock, model.phase_since)
         if now < (retry_at := restored_at + settings.restore.not_again):
             return Wait(Reason(Code.LOST_AGAIN), retry_at)
     reason = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
     if reason is None and (strays := model.stray_tasks()):
-        # Each is stopped, unless it has the newest copy.
+        # Tasks that are no longer members are killed first, unless one has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
     if reason is None and (lost := recently_lost(model, now)):
         until = max(model.member_lost_at[member.name] for member in lost) + reseed_timeout(model)
@@ -393,11 +435,14 @@ def may_restore_over_living(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))
     rollback, view = model.pending_rollback(), model.backups
     requested_at = rollback.undo_requested_at if rollback is not None else None
-    recent = (
+    backed_up_since_request = (
         requested_at is not None
         and view.last_started_at is not None
         and view.last_started_at >= requested_at
     )
-    if recent and view.last is not None and view.last.cluster_id == model.record.cluster_id:
+    backup_is_of_this_cluster = (
+        view.last is not None and view.last.cluster_id == model.record.cluster_id
+    )
+    if backed_up_since_request and backup_is_of_this_cluster:
         return Granted()
     return Wait(Reason(Code.BACKING_UP_FIRST))

@@ -6,6 +6,7 @@ The gate waits for a copy that is known to be newer until the operator names ano
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
@@ -33,19 +34,24 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant the seed if no reachable copy is newer, or the operator has named the source."""
     reseed = _reseed(model)
     if reseed.cluster_was_serving:
+        # A rollback is meant to use older data.  It only waits for the backup that can undo it.
         return Wait(Reason(Code.BACKING_UP_FIRST)) if reseed.undo_pending else Granted()
-    if act.member.corrupt and not reseed.member and reseed.point is None:
+    named_by_operator = bool(reseed.member)
+    restores_backup = reseed.point is not None
+    if act.member.corrupt and not named_by_operator and not restores_backup:
         return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
-    if isinstance(log_verdict := _no_newer_log(model, act, now), Wait) or reseed.member:
+    log_verdict = _no_newer_log(model, act, now)
+    if isinstance(log_verdict, Wait) or named_by_operator:
         return log_verdict
     backup = newer_backup(model, act.member, act.snapshot)
     backup_revision = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
     if isinstance(verdict := _none_newer(model, act, backup_revision), Wait):
         return verdict
-    lost = tuple(m.name for m in recently_lost(model, now) if not _measured_below(model, m, act))
+    lost = tuple(m.name for m in recently_lost(model, now) if not _known_not_newer(model, m, act))
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
-    # This wait is already over unless another scheduler began the reseed.
+    # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
+    # already waited for them.
     if not reseed.by_operator and (
         wait := wait_for_unread_backups(model, model.mesos.subscribed_at, now)
     ):
@@ -53,16 +59,19 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     if backup is None:
         doubt = _possibly_newer_copy(model, act)
     else:
-        promised = max(backup.revision, change_log.last_revision(model))
-        code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
-        doubt = Reason(code, backup=backup.name, revision=promised)
-        if backup_revision:
-            return Wait(unreadable_copy(model, None) or doubt)
+        revision_with_log = max(backup.revision, change_log.last_revision(model))
+        code = Code.BACKUP_NEWER if revision_with_log == backup.revision else Code.BACKUP_WITH_LOG
+        doubt = Reason(code, backup=backup.name, revision=revision_with_log)
+        if backup_revision:  # the backup is known to be newer, so no timeout applies
+            return Wait(unreadable_copy(model, search=None) or doubt)
     verdict = Granted() if doubt is None else by_policy(model, doubt, model.reseed_view.since, now)
-    return verdict if isinstance(verdict, Wait) else _wait_for_missing_data(model, now) or verdict
+    if isinstance(verdict, Wait):
+        return verdict
+    return _wait_for_missing_data(model, now) or verdict
 
 
 def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
+    """Wait for another search for the members' missing data, which may be newer than the seed."""
     if _reseed(model).by_operator:
         return wait_for_look(model, now, by_operator=True)
     return wait_for_more_data(model, now) or wait_for_look(model, now)
@@ -70,21 +79,25 @@ def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
     """Return a blocker if a copy may be newer and the operator has not waived it, or None."""
-    requested = _reseed(model).by_operator
+    by_operator = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed):
         doubt = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
-        return None if requested and backups_unreadable(model) else doubt
+        # The operator's request waives a target that has failed, but not one that is being read.
+        return None if by_operator and backups_unreadable(model) else doubt
+    # These members have newer raft logs, but no snapshot yet that would show their revision.
     ahead = tuple(
         other.member.name for other in _candidates_ahead(model, act) if other.snapshot is None
     )
-    if requested or not ahead:
+    if by_operator or not ahead:
         return None
     return Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
 
 
 def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant the seed if its snapshot has all that the change log can add, or adding it failed."""
-    reseed, name, revision = _reseed(model), act.member.name, act.snapshot.committed
+    reseed = _reseed(model)
+    name = act.member.name
+    revision = act.snapshot.committed
     if not change_log.applies(model, act.member):
         return Granted()
     search = change_log.search_for(model, act.member)
@@ -97,8 +110,11 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     if change_log.is_complete(model, search):
         return Granted()
     doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
-    if change_log.last_revision(model) > search.continuation.last and not reseed.member:
+    # Wait without a timeout for writes that are known to exist, unless the operator named the seed.
+    log_known_newer = change_log.last_revision(model) > search.continuation.last
+    if log_known_newer and not reseed.member:
         return Wait(unreadable_copy(model, search) or doubt)
+    # The log only may have more.  An operator's reseed does not wait for a target that has failed.
     if search.failure and reseed.by_operator:
         return Granted()
     return by_policy(model, doubt, model.reseed_view.since, now)
@@ -115,12 +131,10 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
             kept=unread.survivor_revision,
             said=unread.failure,
         )
-    if (
-        search is None
-        or not search.failure
-        or change_log.last_revision(model) <= search.continuation.last
-    ):
+    if search is None or not search.failure:
         return None
+    if change_log.last_revision(model) <= search.continuation.last:
+        return None  # the search failed, but had already found every known revision
     return Reason(
         Code.NEWER_COPY_UNREADABLE,
         holder=_THE_LOG,
@@ -134,23 +148,24 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
 def _backups_unknown(model: Model, revision: int) -> bool:
     """Return whether the backup target may have an unlisted backup above `revision`."""
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
-    return (unlisted or backups_unreadable(model)) and not (
-        change_log.followed(model) and revision >= change_log.last_revision(model)
-    )
+    if not unlisted and not backups_unreadable(model):
+        return False
+    # If this scheduler has followed the cluster's changes, no backup is newer than the log's end.
+    return not change_log.followed(model) or revision < change_log.last_revision(model)
 
 
 def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manifest | None:
     """Return the backup that the reseed should use instead of the member's snapshot, or None."""
     reseed = _reseed(model)
     backup = copies.newest_backup(model, damaged=reseed.failures)
-    if backup is None or reseed.point is not None or reseed.member:
+    # A backup may have been chosen already, or the operator may have named a member.
+    source_is_fixed = reseed.point is not None or reseed.member
+    if backup is None or source_is_fixed:
         return None
     newer = backup.revision > _shared_revision(snapshot, backup.term)
-    return (
-        backup
-        if newer or change_log.prefers_backup(model, backup, member, snapshot.committed)
-        else None
-    )
+    if newer or change_log.prefers_backup(model, backup, member, snapshot.committed):
+        return backup
+    return None
 
 
 def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
@@ -160,12 +175,23 @@ def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> 
 
 
 def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
+    """Return the revision up to which `snapshot` has the writes of another copy from raft `term`.
+
+    A leader of a later term may have replaced the snapshot's uncommitted entries.
+    """
     return shared_revision(snapshot.revision, snapshot.tail, term)
 
 
 def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
-    """Grant the seed unless a reachable copy is newer than its snapshot and `backup_revision`."""
-    newer = [copy for copy in _newer_copies(model, act) if copy[0] > backup_revision]
+    """Grant the seed unless a reachable copy is newer than its snapshot and `backup_revision`.
+
+    `backup_revision` is that of a backup which is newer than the snapshot, or 0 if there is none.
+    """
+    newer = [
+        (revision, holder)
+        for revision, holder in _newer_copies(model, act)
+        if revision > backup_revision
+    ]
     if not newer:
         return Granted()
     revision, holder = max(newer)
@@ -179,6 +205,7 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     for copy in (*members, *copies.copies_of_strays(model)):
         if copy.revision > act.snapshot.revision:
             yield copy.revision, copy.holder
+    # A newer raft log can have other writes at the same revisions, if a later leader replaced them.
     for other in _candidates_ahead(model, act):
         revision = other.snapshot.revision if other.snapshot else other.own_revision
         term = other.position.last_term
@@ -187,10 +214,12 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     search = change_log.search_for(model, act.member)
     if search is not None and search.continuation.last > act.snapshot.committed:
         yield search.continuation.last, _THE_LOG
-    for origin in model.record.recoveries:
-        # A new member has nothing until the leader has sent it the data.
-        if origin.generation == model.record.generation and origin.revision > act.snapshot.revision:
-            yield origin.revision, "the snapshot that this cluster started from"
+    # A new member has nothing until the leader has sent it the data, so it can be older than the
+    # snapshot of the reseed or restore that started this cluster.
+    for recovery in model.record.recoveries:
+        started_this_cluster = recovery.generation == model.record.generation
+        if started_this_cluster and recovery.revision > act.snapshot.revision:
+            yield recovery.revision, "the snapshot that this cluster started from"
 
 
 def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
@@ -199,22 +228,27 @@ def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
     return (other for other in others if other.position.ahead_of(act.position))
 
 
-def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
+def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
     """Return whether `member` was stopped, and then reported no data that the seed lacks."""
     report = last_report(model, member)
     if report is None or report.standing not in STOPPED or not report.commit_index:
+        # Its data was not measured.  Only a seed that this reseed has discarded can be ignored.
         return member.name in _reseed(model).failed_seeds
     if copies.copy_of_member(model, member).revision > act.snapshot.revision:
         return False
     snapshot = report.complete_snapshot
-    included = snapshot is not None and snapshot.revision <= _shared_revision(
+    seed_has_its_writes = snapshot is not None and snapshot.revision <= _shared_revision(
         act.snapshot, report.last_term
     )
-    return included or not report.position.ahead_of(act.position)
+    return seed_has_its_writes or not report.position.ahead_of(act.position)
 
 
 def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
-    """Apply -reseed-policy to the wait for an unreadable copy that may be newer."""
+    """Apply -reseed-policy to the wait for an unreadable copy that may be newer.
+
+    The policy `proven` waits without a deadline.  Otherwise the wait ends -reseed-timeout after
+    `since`.  `doubt` says which copy may be newer.
+    """
     if in_force(model).proven_reseed:
         return Wait(doubt)
     until = since + reseed_timeout(model)
@@ -224,7 +258,9 @@ def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
 def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | None:
     """Apply -reseed-policy to backups that this scheduler is not configured to read."""
     doubt = unread_backups(model)
-    verdict = doubt and by_policy(model, doubt, since, now)
+    if doubt is None:
+        return None
+    verdict = by_policy(model, doubt, since, now)
     return verdict if isinstance(verdict, Wait) else None
 
 
@@ -237,12 +273,13 @@ def backups_unreadable(model: Model) -> bool:
 
 def recently_lost(model: Model, now: float) -> list[Member]:
     """Return the voters that may still have data and became unreachable within -reseed-timeout."""
-    reachable, since = reachable_members(model), now - reseed_timeout(model)
+    reachable = reachable_members(model)
+    cutoff = now - reseed_timeout(model)
     return [
         member
         for member in voters(model.record)
         if member not in reachable
-        and model.member_lost_at.get(member.name, since) > since
+        and model.member_lost_at.get(member.name, -math.inf) > cutoff
         and (has_data(model, member) or not model.has_exited(member))
     ]
 
