@@ -29,14 +29,18 @@ class Period:
         since = self.since
         if since is None:
             return False
-        return revision < since.revision if since.revision else at < (since.time or math.inf)
+        if since.revision:
+            return revision < since.revision
+        return at < (since.time or math.inf)  # no time means the end of the log
 
     def ends_before(self, revision: int, at: float) -> bool:
         """Return whether `revision`, written at the Unix time `at`, is after the period."""
         until = self.until
         if until is None:
             return False
-        return revision > until.revision if until.revision else at > (until.time or math.inf)
+        if until.revision:
+            return revision > until.revision
+        return at > (until.time or math.inf)  # no time means the end of the log
 
     def contains(self, revision: int, at: float) -> bool:
         """Return whether `revision`, written at the Unix time `at`, is within the period."""
@@ -77,7 +81,7 @@ class Excerpt:
 def excerpts_for_period(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
     """Return the parts of the log that cover `period`, oldest first.
 
-    They come from the installation `origin`, and from the installations that it was restored from.
+    They come from the framework ID with the hash `origin`, and from those it was restored from.
     """
     oldest_first: list[Excerpt] = []
     for timeline in repository.lineage(origin):
@@ -91,7 +95,7 @@ def excerpts_for_period(repository: RepositoryView, origin: str, period: Period)
         )
         oldest_first.insert(0, Excerpt(log=log, segments=segments, start=start, end=log.end()))
         if period.since is not None and start.at < period.since.time:
-            break
+            break  # the remaining timelines are older than the period
     return oldest_first
 
 
@@ -100,8 +104,10 @@ def _listing_for(log: Log, period: Period) -> LogListing:
     since = period.since
     until = period.until or END
     if (since or until).revision:
-        return log.by_revision(since.revision - 1 if since else 0, until.revision or math.inf)
-    start_time = -math.inf if since is None else since.time or math.inf
+        after_revision = since.revision - 1 if since else 0
+        return log.by_revision(after_revision, until.revision or math.inf)
+    # A moment with neither a revision nor a time means the end of the log.
+    start_time = -math.inf if since is None else (since.time or math.inf)
     return log.by_time(start_time, max(start_time, until.time or math.inf))
 
 
@@ -119,11 +125,9 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
         extent = ref.extent
         start = Mark(revision=extent.after, at=extent.since)
         end = Mark(revision=extent.last, at=extent.until)
-        outside_period = period.begins_after(end.revision, end.at) or period.ends_before(
-            start.revision + 1, start.at
-        )
+        has_unread_revisions = end.revision > max(start.revision, read_up_to.revision)
         revisions: Iterator[Revision] = iter(())
-        if end.revision > max(start.revision, read_up_to.revision) and not outside_period:
+        if has_unread_revisions and _overlaps(period, start, end):
             try:
                 revisions = iter(excerpt.log.read(ref).revisions)
             except BadSegment as error:
@@ -131,9 +135,8 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
                 continue
         yield from _gap_between(read_up_to, start, damage, period)
         for revision in revisions:
-            if revision.number > read_up_to.revision and period.contains(
-                revision.number, revision.at
-            ):
+            unread = revision.number > read_up_to.revision
+            if unread and period.contains(revision.number, revision.at):
                 yield revision
         if end.revision > read_up_to.revision:
             damage = ""
@@ -143,8 +146,12 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
 
 def _gap_between(after: Mark, last: Mark, damage: str, period: Period) -> Iterator[Gap]:
     """Yield a Gap if there are revisions between `after` and `last`, and `period` touches them."""
-    outside_period = period.begins_after(last.revision, last.at) or period.ends_before(
-        after.revision + 1, after.at
-    )
-    if after.revision < last.revision and not outside_period:
+    if after.revision < last.revision and _overlaps(period, after, last):
         yield Gap(after=after, last=last, damage=damage)
+
+
+def _overlaps(period: Period, after: Mark, last: Mark) -> bool:
+    """Return whether `period` overlaps the part of the log above `after`, up to `last`."""
+    too_early = period.begins_after(last.revision, last.at)
+    too_late = period.ends_before(after.revision + 1, after.at)
+    return not (too_early or too_late)

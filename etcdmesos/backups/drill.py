@@ -61,10 +61,15 @@ class Drill:
         """Describe the result, to follow the backup's name in a sentence."""
         if not self.passed:
             return f"failed its restore drill because it {self.failure}"
-        hash_text = "has the members' hash" if self.hash_compared else "its hash was not compared"
-        hash_text = "has the members' hash after the backup" if self.log_matches else hash_text
-        log_text = f" with its change log up to revision {self.log_revision}"
-        outcome = f"passed its restore drill{log_text if self.log_revision else ''}"
+        if self.log_matches:
+            hash_text = "has the members' hash after the backup"
+        elif self.hash_compared:
+            hash_text = "has the members' hash"
+        else:
+            hash_text = "its hash was not compared"
+        outcome = "passed its restore drill"
+        if self.log_revision:
+            outcome += f" with its change log up to revision {self.log_revision}"
         log_warning = f"; but {self.log_failure}" if self.log_failure else ""
         return f"{outcome} in {self.seconds:.1f} s, and {hash_text}{log_warning}"
 

@@ -22,17 +22,17 @@ from etcdmesos.units import iso, iso_ms
 def merge_extents(extents: Iterable[Extent]) -> tuple[Extent, ...]:
     """Merge segments, which may overlap, into runs without a gap.  Return the oldest first."""
     runs: list[list[Extent]] = []
-    last = -1
+    last_revision = -1  # below every revision, so that the first segment begins a run
     for extent in sorted(extents, key=extent_order):
-        if extent.after > last:
+        if extent.after > last_revision:
             runs.append([])
         runs[-1].append(extent)
-        last = max(last, extent.last)
+        last_revision = max(last_revision, extent.last)
     return tuple(map(_join_run, runs))
 
 
 def _join_run(run: Sequence[Extent]) -> Extent:
-    """Return one extent that covers all segments of `run`, which is sorted."""
+    """Return one extent that covers `run`, a sorted series of segments without a gap."""
     if len(run) == 1:
         return run[0]
     last_segment = max(run, key=attrgetter("last", "until"))
@@ -41,7 +41,7 @@ def _join_run(run: Sequence[Extent]) -> Extent:
 
 
 def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
-    """Return the run without a gap that continues a snapshot of `revision`, or None."""
+    """Return the segments that continue a snapshot of `revision` without a gap, merged, or None."""
     return next((run for run in merge_extents(extents) if run.after <= revision <= run.last), None)
 
 
@@ -89,18 +89,23 @@ class Coverage:
         """`bases` are the backups at which a window may begin."""
         self.runs = merge_extents(extents)
         self._bases = sorted(bases, key=attrgetter("revision"))
-        # A backup's date is too late if the clock was ahead then, so later backups limit it.
+        # A backup's date is too late if the clock was ahead then.  It cannot have been taken after
+        # a backup with a higher revision, so use the earliest date from that backup onwards.
         dates = (base.taken_at for base in reversed(self._bases))
         self._dates = list(accumulate(dates, min))[::-1]
 
     def windows(self, extra_extents: Iterable[Extent] = ()) -> Iterator[Window]:
         """Yield the restorable windows, oldest first, counting `extra_extents` as stored too.
 
-        Each run that contains a backup has one window, from its oldest backup to its end.
+        A run is a series of segments without a gap.  Each run that contains a backup has one
+        window, from its oldest backup to its end.
         """
         for run in merge_extents((*self.runs, *extra_extents)):
             index = bisect_left(self._bases, run.after, key=attrgetter("revision"))
-            if index < len(self._bases) and (base := self._bases[index]).revision <= run.last:
+            if index == len(self._bases):
+                continue  # every backup is older than this run
+            base = self._bases[index]
+            if base.revision <= run.last:
                 yield Window(
                     since=min(max(run.since, self._dates[index]), run.until),
                     until=run.until,
@@ -121,7 +126,7 @@ def coverage(
     """
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
-        if not backup.leftover:
+        if not backup.leftover:  # no log continues a former member's backup
             clusters.setdefault(backup.cluster_id, []).append(backup)
     return {
         cluster_id: Coverage(
@@ -139,9 +144,7 @@ def describe_windows(windows: Sequence[Window]) -> str:
     """Describe the newest restorable windows, as a clause for a message."""
     if not windows:
         return "there is no change log, so only whole backups can be restored"
-    omitted = (
-        f", and {len(windows) - _MAX_WINDOWS_SHOWN} earlier windows"
-        if len(windows) > _MAX_WINDOWS_SHOWN
-        else ""
-    )
-    return f"the change log covers {' and '.join(map(str, windows[-_MAX_WINDOWS_SHOWN:]))}{omitted}"
+    shown = " and ".join(map(str, windows[-_MAX_WINDOWS_SHOWN:]))
+    omitted_count = len(windows) - _MAX_WINDOWS_SHOWN
+    omitted = f", and {omitted_count} earlier windows" if omitted_count > 0 else ""
+    return f"the change log covers {shown}{omitted}"

@@ -12,6 +12,7 @@ class Installation:
     """The backups and drills of the framework `origin`.  All sequences are newest first."""
 
     def __init__(self, catalogue: Catalogue, origin: str) -> None:
+        """Index the part of `catalogue` that belongs to the framework ID with the hash `origin`."""
         own_backups = tuple(
             backup for backup in catalogue.backups if origin_in(backup.name) == origin
         )
@@ -20,11 +21,13 @@ class Installation:
         self.backups = tuple(backup for backup in own_backups if not backup.leftover)
         self.newest = next(iter(self.backups), None)
         self.with_logs = tuple(backup.name for backup in self.backups if not backup.survivor)
-        """The backups that may have a folder of segments."""
+        """The backups that may have a change log.  Those taken without quorum never have one."""
         drills = [catalogue.drills[name] for name in self.by_name if name in catalogue.drills]
         self.last_drill = next(iter(drills), None)
         self.last_passed = next((drill.backup for drill in drills if drill.passed), "")
+        """The name of the newest backup that passed a restore drill; "" if none did."""
         self.failed = frozenset(drill.backup for drill in drills if not drill.passed)
+        """The names of the backups that failed their drill."""
         self._timelines = {
             timeline.cluster_id: timeline
             for timeline in timelines(evolve(catalogue, backups=own_backups))

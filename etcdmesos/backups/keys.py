@@ -92,8 +92,9 @@ def matches_backup(wanted: Entry | None, present: Entry | None) -> bool:
     lease are ignored, because the backup's lease cannot be restored.
     """
     if wanted is None or present is None:
-        return wanted is present
-    return wanted.value == present.value and (wanted.lease != 0 or present.lease == 0)
+        return wanted is None and present is None
+    gained_lease = wanted.lease == 0 and present.lease != 0
+    return wanted.value == present.value and not gained_lease
 
 
 def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference | None]:
@@ -241,7 +242,8 @@ def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
     batch: list[Difference] = []
     batch_bytes = 0
     for difference in keys:
-        # etcd also loads the present value, to compare its revision.
+        # The larger value counts: etcd writes the backup's value, but also loads the present one
+        # to compare its revision.
         value_bytes = max(
             len(entry.value)
             for entry in (difference.in_backup, difference.in_cluster)

@@ -42,33 +42,34 @@ class _Candidate:
 
 
 def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
-    """Return those of `origins` that may have the owner's newest data.
+    """Return those of `origins` (hashes of framework IDs) that may have the newest data.
 
-    The rules are applied in order.  A rule that would leave no candidate is ignored.
+    Four rules exclude candidates, in order.  A rule that would leave no candidate is ignored.
     """
     if len(origins) < 2:
         return list(origins)
     remaining = [_make_candidate(repository, origin) for origin in origins]
     for is_ruled_out in (_is_empty, _is_unused_copy, _was_continued, _was_outlived):
-        remaining = [
-            candidate for candidate in remaining if not is_ruled_out(candidate, remaining)
-        ] or remaining
+        passed = [candidate for candidate in remaining if not is_ruled_out(candidate, remaining)]
+        if passed:
+            remaining = passed
     return [candidate.last_timeline.origin for candidate in remaining]
 
 
 def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
-    """Collect the facts about the installation `origin` that the rules need."""
+    """Collect the facts that decide whether `latest` means the framework ID with this hash."""
     timelines = repository.timelines_of(origin)
     log = repository.log(timelines[0])
     branch = timelines[-1].branch
     end = log.end()
-    first_revision = branch.first_revision if branch else 1
+    first_revision = branch.first_revision if branch else 1  # an empty etcd is at revision 1
+    was_reseeded_or_restored = len(timelines) > 1
     return _Candidate(
         last_timeline=timelines[0],
         branch=branch,
         end=end,
         closed=log.closed_at(end.revision),
-        written=len(timelines) > 1 or end.revision > first_revision,
+        written=was_reseeded_or_restored or end.revision > first_revision,
     )
 
 
@@ -77,8 +78,13 @@ def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
 
     If that is true of all candidates, the one that ran last does not count as empty.
     """
-    best = max(candidates, key=lambda other: (other.written or bool(other.branch), other.end.at))
-    return not (candidate.written or candidate.branch) and candidate is not best
+
+    def may_have_keys(installation: _Candidate) -> bool:
+        was_restored = installation.branch is not None
+        return installation.written or was_restored
+
+    best = max(candidates, key=lambda other: (may_have_keys(other), other.end.at))
+    return not may_have_keys(candidate) and candidate is not best
 
 
 def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
@@ -87,15 +93,13 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
     Such a copy has no writes of its own, and no other candidate was restored from it.  Either it
     was uninstalled again, or its source kept running after the restore.
     """
-    branch = candidate.branch
-    if (
-        branch is None
-        or candidate.written
-        or any(other.was_restored_from(candidate) for other in candidates)
-    ):
+    restore = candidate.branch
+    if restore is None or candidate.written:
         return False
-    sources = filter(candidate.was_restored_from, candidates)
-    return any(candidate.uninstalled or source.end.at > branch.at for source in sources)
+    if any(other.was_restored_from(candidate) for other in candidates):
+        return False
+    sources = (other for other in candidates if candidate.was_restored_from(other))
+    return any(candidate.uninstalled or source.end.at > restore.at for source in sources)
 
 
 def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
@@ -104,13 +108,17 @@ def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> b
     The successor must have all of its data, or else have writes of its own and still be installed.
     """
     for other in candidates:
-        if other.branch is not None and other.was_restored_from(candidate):
-            stopped = candidate.end.at <= other.branch.at
-            if _restored_everything(other.branch, candidate):
-                if stopped or candidate.closed or candidate.uninstalled:
-                    return True
-            elif stopped and other.written and not other.uninstalled:
-                return True
+        restore = other.branch
+        if restore is None or not other.was_restored_from(candidate):
+            continue
+        stopped_before_restore = candidate.end.at <= restore.at
+        if _restored_everything(restore, candidate):
+            replaced = stopped_before_restore or candidate.closed or candidate.uninstalled
+        else:
+            successor_in_use = other.written and not other.uninstalled
+            replaced = stopped_before_restore and successor_in_use
+        if replaced:
+            return True
     return False
 
 
@@ -123,10 +131,10 @@ def _restored_everything(branch: Branch, source: _Candidate) -> bool:
 
 
 def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the installation was uninstalled, and a relevant one ran after it.
+    """Return whether the candidate was uninstalled, and another one kept running after it.
 
-    Relevant are the installation that it was restored from, and any that has writes and is still
-    installed.
+    The other one counts only if the candidate was restored from it, or if it has writes and is
+    still installed.
     """
     ran_later = (other for other in candidates if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(

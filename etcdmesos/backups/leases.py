@@ -28,14 +28,16 @@ def leased_changes(
     """
     changes = {effect: Names() for effect in EFFECTS}
     for pair in pairs(backup, cluster):
-        omitted = without_leased and pair.in_backup is not None and pair.in_backup.lease
-        restored = None if omitted else pair.in_backup
+        leased_in_backup = pair.in_backup is not None and pair.in_backup.lease
+        restored = None if without_leased and leased_in_backup else pair.in_backup
         if not pair.leased or matches_backup(restored, pair.in_cluster):
             continue
         if restored is None:
             changes["deleted"].add(pair.key)
+        elif pair.in_cluster is None:
+            changes["created"].add(pair.key)
         else:
-            changes["created" if pair.in_cluster is None else "overwritten"].add(pair.key)
+            changes["overwritten"].add(pair.key)
     return changes
 
 

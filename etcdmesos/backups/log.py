@@ -112,6 +112,7 @@ class Log:
             previous = next(
                 self._headers_of(ref for ref in last_segments if ref.extent.until == since), None
             )
+            # A jump of the system clock that the last segment reports still applies.
             step = None if previous is None else previous.clock_step
             self._recent = Segment(cluster_id=self.cluster_id, extent=extent, clock_step=step)
 
@@ -127,11 +128,11 @@ class Log:
 
     def _with_recent(self, listing: LogListing) -> LogListing:
         """Add the segment that is in memory, if there is one, to `listing`."""
-        recent = [] if self._recent is None else [SegmentRef(self._recent.extent, "")]
+        recent = [] if self._recent is None else [SegmentRef(self._recent.extent, folder="")]
         return LogListing(listing.backups, recent + listing.segments)
 
     def _list_trusted(self, folders: Sequence[str]) -> Iterator[Sequence[Extent]]:
-        """Yield the extents in each folder, without those in a suspect part of the log."""
+        """Yield the extents in each folder, except those that may come from a corrupt member."""
         for extents in self._segments.listings(folders):
             trusted = extents
             for suspect in self._suspect:
@@ -161,16 +162,18 @@ class Log:
 
     def end(self) -> Mark:
         """Return the newest revision that the cluster is known to have had, even beyond a gap."""
-        marks = [Mark(backup.revision, backup.taken_at) for backup in self.backups[:1]]
-        newest = max(marks, default=Mark(0, 0.0))
-        segments = self.by_revision(newest.revision).segments
-        return max([newest, *(Mark(extent.last, extent.until) for extent, _ in segments)])
+        if self.backups:
+            newest_backup = Mark(self.backups[0].revision, self.backups[0].taken_at)
+        else:
+            newest_backup = Mark(revision=0, at=0.0)
+        segments = self.by_revision(newest_backup.revision).segments
+        return max([newest_backup, *map(_end_mark, segments)])
 
     def expected_end(self, after: int) -> int:
         """Return the revision up to which a restore of a snapshot of `after` must apply the log.
 
-        That is the end of the log, or the start of a gap that the follower never stored.  Any other
-        gap means that a segment was lost.  The result then lies beyond that gap, so that the
+        That is the end of the log, or the start of a gap whose revisions were never stored.  Any
+        other gap means that a segment was lost.  The result then lies beyond that gap, so that the
         restore fails instead of silently losing writes.
         """
         reachable = self.last_reachable_revision(after)
@@ -179,10 +182,12 @@ class Log:
         ]
         if not beyond_gap:
             return reachable
-        first = min(
+        # Of the segments that begin at the same revision, prefer a stored one to the one in memory.
+        first_after_gap = min(
             beyond_gap, key=lambda ref: (ref.extent.after, not ref.folder, ref.extent.since)
         )
-        never_stored = first.extent.resumed or not first.folder
+        only_in_memory = not first_after_gap.folder
+        never_stored = first_after_gap.extent.resumed or only_in_memory
         return reachable if never_stored else max(extent.last for extent, _ in beyond_gap)
 
     def ending_at(self, revision: int) -> list[SegmentRef]:
@@ -203,7 +208,12 @@ class Log:
         later = (ref for ref in self.by_revision(after, until).segments if ref.extent.after > after)
         next_segment = min(later, key=lambda ref: ref.extent, default=None)
         backup = self._backup_before(after)
-        folder = (next_segment and next_segment.folder) or (backup.name if backup else "*")
+        if next_segment is not None and next_segment.folder:
+            folder = next_segment.folder
+        elif backup is not None:
+            folder = backup.name
+        else:
+            folder = "*"
         gap_end = next_segment.extent.after if next_segment else until
         name = f"{folder}{LOG_SUFFIX}/{after}-{gap_end}-*{SEGMENT_SUFFIX}"
         return LogBroken(name, fault, after, self._last_seen_at(after))
@@ -226,7 +236,7 @@ class Log:
     def read(self, ref: SegmentRef) -> Segment:
         """Read a segment from memory or the target, and cache the last one.  Raises BadSegment."""
         extent, folder = ref
-        if not folder:
+        if not folder:  # the segment is only in memory
             assert self._recent is not None
             return self._recent
         if self._last_read is None or self._last_read[0] != ref:
@@ -234,7 +244,7 @@ class Log:
         return self._last_read[1]
 
     def revisions(self, after: int, until: int) -> Iterator[Revision]:
-        """Yield the revisions above `after`, up to `until`, with any TTLs that were stored later.
+        """Yield the revisions above `after`, up to `until`, with lease TTLs that were stored later.
 
         Where segments overlap, any intact one is used.  Raises LogBroken at a revision that no
         intact segment has.
@@ -243,6 +253,7 @@ class Log:
         upcoming = sorted(segments, key=lambda ref: extent_order(ref.extent), reverse=True)
         candidates: list[SegmentRef] = []
         while after < until:
+            # The candidates are the segments that have the next revision, `after + 1`.
             while upcoming and upcoming[-1].extent.after <= after:
                 candidates.append(upcoming.pop())
             candidates = [ref for ref in candidates if ref.extent.last > after]
@@ -257,20 +268,25 @@ class Log:
             after = segment.extent.last
 
     def _late_ttls(self, segment: Segment, segments: list[SegmentRef]) -> Iterator[Ttl]:
-        """Yield the TTLs for revisions of `segment` that later `segments` have stored.
+        """Yield the lease TTLs for revisions of `segment` that later `segments` have stored.
 
-        This includes segments after the moment to restore.  The search stops at the first segment
-        that awaits no more of these TTLs.
+        A revision may be stored before etcd has reported the TTLs of its leases.  The search
+        includes segments after the moment to restore, and stops once no such TTL is outstanding.
         """
         extent = segment.extent
-        if not 0 < segment.awaits_ttls <= extent.last:
+
+        def ttls_outstanding_after(stored: Segment) -> bool:
+            oldest_revision_without_ttl = stored.awaits_ttls  # 0 if there is none
+            return 0 < oldest_revision_without_ttl <= extent.last
+
+        if not ttls_outstanding_after(segment):
             return
         later = (ref for ref in segments if _end_mark(ref) > (extent.last, extent.until))
         for header in self._headers_of(sorted(later, key=_end_mark)):
             yield from (
                 ttl for ttl in header.late_ttls if extent.after < ttl.revision <= extent.last
             )
-            if not 0 < header.awaits_ttls <= extent.last:
+            if not ttls_outstanding_after(header):
                 return
 
     def _read_first_intact(self, choices: list[SegmentRef], after: int) -> Segment:
@@ -284,7 +300,8 @@ class Log:
                 return self.read(ref)
             except BadSegment as error:
                 faults.append((segment_path(ref.folder, ref.extent), str(error)))
-        raise LogBroken(*faults[0], after, self._last_seen_at(after))
+        path, fault = faults[0]
+        raise LogBroken(path, fault, last=after, at=self._last_seen_at(after))
 
     def _read_intact(self, choices: Iterable[SegmentRef]) -> Iterator[Segment]:
         """Yield the segments of `choices` that can be read, and skip the others."""
@@ -299,7 +316,7 @@ class Log:
         for ref in choices:
             if ref not in self._headers:
                 segment = next(self._read_intact([ref]), None)
-                self._headers[ref] = segment and evolve(segment, revisions=())
+                self._headers[ref] = None if segment is None else evolve(segment, revisions=())
             if (header := self._headers[ref]) is not None:
                 yield header
 
@@ -316,19 +333,22 @@ class Log:
         if not any(window.since <= at <= window.until for window in _windows(backups, segments)):
             return None
         started = [ref for ref in segments if ref.extent.since <= at]
-        mark = max([Mark(0, 0.0), *(_end_mark(ref) for ref in started if ref.extent.until <= at)])
+        # Begin with the segments that had ended by `at`, and then look into those that span it.
+        ends = (_end_mark(ref) for ref in started if ref.extent.until <= at)
+        mark = max([Mark(revision=0, at=0.0), *ends])
         spanning = [
             ref for ref in started if ref.extent.until > at and ref.extent.last >= mark.revision
         ]
-        intact = [*self._read_intact(ref for ref in spanning if ref.extent.after < ref.extent.last)]
+        with_writes = (ref for ref in spanning if ref.extent.after < ref.extent.last)
+        intact = list(self._read_intact(with_writes))
         for segment in intact:
             arrived_count = sum(revision.at <= at for revision in segment.revisions)
-            known_until = next(
-                (since for since, until in segment.unwatched if since < at < until), at
-            )
+            # If no member answered at `at`, writes since that outage began may have arrived late.
+            outage_starts = (since for since, until in segment.unwatched if since < at < until)
+            known_until = next(outage_starts, at)
             mark = max(mark, Mark(segment.extent.after + arrived_count, known_until))
         for extent, _ in spanning:
-            if extent.after == extent.last:
+            if extent.after == extent.last:  # an empty segment: nothing was written
                 mark = max(mark, Mark(extent.last, at))
         if spanning and not intact and mark.at < at:
             # All segments that cover the moment are damaged, so this raises LogBroken.
@@ -350,10 +370,12 @@ class Log:
         """Return the Unix time at which `revision` arrived, or 0 if no intact segment has it."""
         segments = self.by_revision(revision - 1, revision).segments
         containing = (ref for ref in segments if ref.extent.after < revision <= ref.extent.last)
-        segment = next(
-            self._read_intact(sorted(containing, key=lambda ref: ref.extent.since)), None
-        )
-        return segment.revisions[revision - segment.extent.after - 1].at if segment else 0.0
+        earliest_first = sorted(containing, key=lambda ref: ref.extent.since)
+        segment = next(self._read_intact(earliest_first), None)
+        if segment is None:
+            return 0.0
+        first_revision = segment.extent.after + 1
+        return segment.revisions[revision - first_revision].at
 
     def users_at(self, mark: Mark) -> Users | None:
         """Return the state of etcd's users at `mark`, or None if the log does not have it."""
@@ -365,7 +387,9 @@ class Log:
         started = (ref for ref in containing if ref.extent.since <= mark.at)
         newest_first = self._headers_of(sorted(started, key=lambda ref: -ref.extent.since))
         header = next((header for header in newest_first if header.users), None)
-        states = [users for since, users in header.users if since <= mark.at] if header else []
+        if header is None:
+            return None
+        states = [users for since, users in header.users if since <= mark.at]
         return states[-1] if states else None
 
     def _segments_near(self, mark: Mark) -> list[SegmentRef]:
@@ -377,7 +401,7 @@ class Log:
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the headers of the segments that no other continues by the same clock."""
+        """Return the headers of the segments at whose last revision and time no other begins."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)
@@ -389,4 +413,5 @@ def _end_mark(ref: SegmentRef) -> Mark:
 
 
 def _windows(backups: Sequence[Manifest], segments: Iterable[SegmentRef]) -> tuple[Window, ...]:
+    """Return the periods that these backups and segments can restore, oldest first."""
     return tuple(history.Coverage(backups, (extent for extent, _ in segments)).windows())

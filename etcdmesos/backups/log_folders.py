@@ -90,9 +90,10 @@ class LogFolders:
         for direction in (-1, 1):
             for edge in [index for index in sorted(chosen) if index + direction not in chosen]:
                 for index in range(edge, edge + direction * MAX_EMPTY_FOLDERS, direction):
-                    if index + direction not in existing or self._segments([index]):
+                    neighbour = index + direction
+                    if neighbour not in existing or self._segments([index]):
                         break
-                    chosen.add(index + direction)
+                    chosen.add(neighbour)
         backups = [backup for index, backup in enumerate(self._backups) if index in chosen]
         return LogListing(backups, self._segments(sorted(chosen, reverse=True)))
 
@@ -106,18 +107,26 @@ class LogFolders:
 
 
 def _folders_by_backup(backups: Sequence[Manifest], orphans: Iterable[str]) -> list[list[str]]:
-    """Return the folders of each backup: its own, and the orphans that follow it.
+    """Return the log folders of each backup: its own, and the orphans that follow it.
 
-    Of the orphans before the first backup, only the last few are kept, because a store may have
-    archived thousands of backups.
+    An orphan is a folder whose backup is missing or damaged.  Of the orphans before the first
+    backup, only the last few are kept, because a store may have archived thousands of backups.
     """
-    folders = [[] if backup.survivor else [backup.name] for backup in backups] or [[]]
+    # A backup that was taken without quorum has no folder of its own.
+    folders = [[] if backup.survivor else [backup.name] for backup in backups]
+    if not folders:
+        folders = [[]]  # the orphans need a list even without a backup
     by_sequence = sorted(
         (backup_name_order(backup.name), index) for index, backup in enumerate(backups)
     )
+    name_orders = [name_order for name_order, _ in by_sequence]
     before_first: list[str] = []
     for orphan in sorted(orphans, key=backup_name_order):
-        position = bisect_left(by_sequence, (backup_name_order(orphan), 0))
-        (folders[by_sequence[position - 1][1]] if position else before_first).append(orphan)
+        earlier_count = bisect_left(name_orders, backup_name_order(orphan))
+        if earlier_count:
+            _, previous_backup_index = by_sequence[earlier_count - 1]
+            folders[previous_backup_index].append(orphan)
+        else:
+            before_first.append(orphan)
     folders[0] += before_first[-MAX_EMPTY_FOLDERS:]
     return folders

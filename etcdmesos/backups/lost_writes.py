@@ -28,7 +28,8 @@ def lost_writes(
 ) -> Iterator[LostWrite]:
     """Yield the keys that the former member changed after `base`, and that differ in the cluster.
 
-    `former` and `cluster` must both be sorted by key.
+    `base` is the last revision that both had in common, before a reseed or restore.  `former` and
+    `cluster` must both be sorted by key.
     """
     for difference in filter(None, differences(former, cluster)):
         in_former = difference.in_backup
@@ -38,7 +39,8 @@ def lost_writes(
             if in_cluster is not None and in_cluster.created <= base:
                 yield LostWrite(difference=difference, changed=in_cluster.revision > base)
         elif in_former.revision > base:
-            changed = (
-                in_former.created <= base if in_cluster is None else in_cluster.revision > base
-            )
+            if in_cluster is None:
+                changed = in_former.created <= base  # the cluster had the key, and has deleted it
+            else:
+                changed = in_cluster.revision > base
             yield LostWrite(difference=difference, changed=changed)

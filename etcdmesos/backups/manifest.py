@@ -263,15 +263,19 @@ class Catalogue:
     def lacks(self, name: str) -> bool:
         """Return whether the backup `name` has left no file, and no later backup replaces it.
 
-        A bare mount point, a wrong bucket and an outdated replica all list without an error.
+        An unmounted volume, a wrong bucket and an outdated replica can all be listed without an
+        error.  They are noticed only because a backup that is known to exist is absent.
         """
         if not name or name in self.broken or name in dict(self.unfinished):
             return False
-        return not any(
-            backup.name == name or (not backup.survivor and is_newer(backup.name, name))
-            for backup in self.backups
-            if origin_in(backup.name) == origin_in(name)
+        of_same_framework = (
+            backup for backup in self.backups if origin_in(backup.name) == origin_in(name)
         )
+        for backup in of_same_framework:
+            taken_with_quorum = not backup.survivor
+            if backup.name == name or (taken_with_quorum and is_newer(backup.name, name)):
+                return False
+        return True
 
 
 def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
@@ -282,23 +286,25 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
     The frameworks are ordered by date, but only `latest.py` chooses between them.
     """
     by_framework: dict[str, list[Manifest]] = {}
-    leftovers: list[Manifest] = []
+    of_former_members: list[Manifest] = []
     for manifest in backups:
         if manifest.leftover:
-            leftovers.append(manifest)
+            of_former_members.append(manifest)
         else:
             by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
-    leftovers.sort(key=partial(_data_order, set()), reverse=True)
+    no_generations: set[int] = set()
+    of_former_members.sort(key=partial(_data_order, no_generations), reverse=True)
     for group in by_framework.values():
         generations = {manifest.generation for manifest in group}
         group.sort(key=partial(_data_order, generations), reverse=True)
     groups = sorted(by_framework.values(), key=lambda group: _date_order(group[0]), reverse=True)
-    return tuple(manifest for group in (*groups, leftovers) for manifest in group)
+    return tuple(manifest for group in (*groups, of_former_members) for manifest in group)
 
 
 def is_blank(manifest: Manifest) -> bool:
     """Return whether the backup was taken before any write since the bootstrap or reseed."""
-    return bool(manifest.unchanged_from) or manifest.revision <= 1
+    unchanged_since_reseed = bool(manifest.unchanged_from)
+    return unchanged_since_reseed or manifest.revision <= 1  # an empty etcd is at revision 1
 
 
 def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
@@ -309,14 +315,14 @@ def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bo
     """
     generation = manifest.generation
     revision = manifest.revision
-    if manifest.unchanged_from:
-        earlier = (other for other in generations if other < manifest.generation)
-        generation = max(earlier, default=generation)
-        revision = manifest.unchanged_from
-        if generation == manifest.generation:
-            revision = manifest.revision
-    # At the same revision, a backup that was taken with a quorum ranks higher.
-    return (generation, revision, not manifest.survivor, *_date_order(manifest))
+    seed_revision = manifest.unchanged_from  # 0 unless nothing was written since a reseed
+    if seed_revision:
+        earlier_generations = [other for other in generations if other < manifest.generation]
+        if earlier_generations:
+            generation = max(earlier_generations)
+            revision = seed_revision
+    taken_with_quorum = not manifest.survivor  # at the same revision, such a backup ranks higher
+    return (generation, revision, taken_with_quorum, *_date_order(manifest))
 
 
 def _date_order(manifest: Manifest) -> tuple[float, str]:
@@ -326,8 +332,8 @@ def _date_order(manifest: Manifest) -> tuple[float, str]:
 def is_newer(name: str, than: str) -> bool:
     """Return whether the backup `name` is newer than the backup `than`, judging by names alone.
 
-    A name has no revision, but each scheduler has a higher epoch than the one before.  Backups of
-    different frameworks are compared by date.
+    A name has no revision, so the backups of one framework are compared by generation, then by the
+    scheduler's epoch, and then by date.  Backups of different frameworks are compared by date only.
     """
     parts = parse_backup_name(name)
     other_parts = parse_backup_name(than)

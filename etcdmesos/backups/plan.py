@@ -84,6 +84,7 @@ def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     moment = request.source.at
     if moment is not None and moment != END:
         return _plan_to_moment(repository, request, moment)
+    # A backup that is given by name is restored as it is, unless the request asks for its log.
     with_log = moment == END or (request.with_log and not name)
     if name:
         base = _backup_by_name(repository, name)
@@ -92,15 +93,15 @@ def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     log = _log_after(repository, base)
     if not with_log:
         return Plan(base=base, log=log, at=base.taken_at)
-    segment_refused = any(file.endswith(SEGMENT_SUFFIX) for file in request.refused)
-    return _plan_to_log_end(base, log, stop_at_damage=segment_refused)
+    skips_damaged_segment = any(file.endswith(SEGMENT_SUFFIX) for file in request.refused)
+    return _plan_to_log_end(base, log, stop_at_damage=skips_damaged_segment)
 
 
 # Choosing the installation
 
 
 def latest_origin(repository: RepositoryView, request: Request) -> str:
-    """Return the origin of the installation that `latest` means, or "" if there is none.
+    """Return the hash of the framework ID whose backups `latest` means, or "" if there is none.
 
     Raises NoSuchBackup if `latest` is ambiguous.
     """
@@ -111,19 +112,25 @@ def latest_origin(repository: RepositoryView, request: Request) -> str:
 
 
 def _candidate_origins(repository: RepositoryView, request: Request) -> list[str]:
-    """Return the installations that may have the newest data for `request`.
+    """Return the origins (hashes of framework IDs) whose backups may have the newest data.
 
-    Raises NoSuchBackup if the eligible backups belong to several owners.
+    A framework gets a new ID each time it is installed, so one framework name can have several.
+    Raises NoSuchBackup if the eligible backups belong to frameworks with different names.
     """
     if request.origin:
-        return [request.origin]
+        return [request.origin]  # a framework that has a cluster uses only its own backups
+    framework_name = request.owner
     timelines = repository.timelines
-    if not request.any_owner or any(timeline.owner == request.owner for timeline in timelines):
+    has_own_backups = any(timeline.owner == framework_name for timeline in timelines)
+    may_use_other_frameworks = request.any_owner and not has_own_backups
+    if not may_use_other_frameworks:
         timelines = tuple(
-            timeline for timeline in timelines if timeline.may_belong_to(request.owner)
+            timeline for timeline in timelines if timeline.may_belong_to(framework_name)
         )
     origins = list(dict.fromkeys(timeline.origin for timeline in timelines))
-    if len({timeline.owner for timeline in timelines} - {""}) > 1:
+    # The backups of earlier versions do not name their framework.
+    framework_names = {timeline.owner for timeline in timelines if timeline.owner}
+    if len(framework_names) > 1:
         raise _ambiguous_error(repository, request, origins)
     return contenders(repository, origins)
 
@@ -158,10 +165,13 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
         base = next(filter(None, fallbacks), None)
     other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
     for name in sorted(repository.catalogue.broken, reverse=True):
-        relevant = (
-            origin_in(name) == origin if request.origin else origin_in(name) not in other_origins
-        )
-        if relevant and name not in request.refused and not (base and is_newer(base.name, name)):
+        if request.origin:
+            may_be_own = origin_in(name) == origin
+        else:
+            # A framework ID without a readable manifest may be the one that `latest` should mean.
+            may_be_own = origin_in(name) not in other_origins
+        superseded = base is not None and is_newer(base.name, name)
+        if may_be_own and not superseded and name not in request.refused:
             raise DamagedBackup(name, BROKEN_BACKUP_REASON)
     if base is None:
         raise _no_backup_error(repository, request)
@@ -173,23 +183,49 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
 def _newest_of_installation(
     repository: RepositoryView, request: Request, origin: str, with_log: bool
 ) -> Manifest | None:
-    """Return the backup with the newest data in the installation `origin`, or None.
+    """Return the backup with the newest data among those of one framework ID, or None.
 
-    Each timeline contributes its newest eligible backup.
+    `origin` is the hash of that ID.  Each reseed or restore began a new timeline of backups, so
+    this compares the newest usable backup of each timeline.
     """
-    by_rank: dict[Manifest, Manifest] = {}
+    backups_by_stand_in: dict[Manifest, Manifest] = {}
     for timeline in repository.timelines_of(origin):
-        backups = [backup for backup in timeline.backups if backup.name not in request.refused]
-        if request.into_running_cluster and not with_log:
-            backups = [backup for backup in backups if not backup.before_restore] or backups
-        for backup in backups[:1]:
-            # A backup without a write of its own ranks by the writes in its log, so a copy
-            # with the log's last revision is sorted in its place.
-            rank_by_log = with_log and is_blank(backup)
-            log_end = repository.log(timeline).expected_end(backup.revision) if rank_by_log else 0
-            extended = evolve(backup, revision=log_end, unchanged_from=0)
-            by_rank[extended if log_end > backup.revision else backup] = backup
-    return by_rank[newest_first(by_rank)[0]] if by_rank else None
+        usable = _usable_backups(timeline, request, with_log)
+        if not usable:
+            continue
+        backup = usable[0]
+        stand_in = _stand_in_for_sorting(repository, timeline, backup) if with_log else backup
+        backups_by_stand_in[stand_in] = backup
+    if not backups_by_stand_in:
+        return None
+    newest_stand_in = newest_first(backups_by_stand_in)[0]
+    return backups_by_stand_in[newest_stand_in]
+
+
+def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> list[Manifest]:
+    """Return the timeline's backups from which `latest` may be chosen, newest first."""
+    not_skipped = [backup for backup in timeline.backups if backup.name not in request.refused]
+    if request.into_running_cluster and not with_log:
+        # A backup that was taken just before a restore of some keys has the mistake which that
+        # restore repaired.  Use it only if there is no other.
+        return [backup for backup in not_skipped if not backup.before_restore] or not_skipped
+    return not_skipped
+
+
+def _stand_in_for_sorting(
+    repository: RepositoryView, timeline: Timeline, backup: Manifest
+) -> Manifest:
+    """Return a manifest that sorts as `backup` together with its change log should.
+
+    A backup that was taken before a new cluster's first write sorts as old data.  If its log has
+    writes, the result is a copy with the log's last revision.  Otherwise it is `backup` itself.
+    """
+    if not is_blank(backup):
+        return backup
+    last_logged_revision = repository.log(timeline).expected_end(backup.revision)
+    if last_logged_revision > backup.revision:
+        return evolve(backup, revision=last_logged_revision, unchanged_from=0)
+    return backup
 
 
 def _log_after(repository: RepositoryView, base: Manifest) -> Log:
@@ -197,8 +233,9 @@ def _log_after(repository: RepositoryView, base: Manifest) -> Log:
 
     It is empty for a former member's backup, which has writes that the cluster never had.
     """
-    if base.leftover:
-        return Log(base.cluster_id, (), (), NO_SEGMENTS)
+    from_former_member = base.leftover
+    if from_former_member:
+        return Log(base.cluster_id, backups=(), orphans=(), segments=NO_SEGMENTS)
     timelines = repository.timelines_of(origin_in(base.name))
     return repository.log(
         next(timeline for timeline in timelines if timeline.cluster_id == base.cluster_id)
@@ -206,27 +243,34 @@ def _log_after(repository: RepositoryView, base: Manifest) -> Log:
 
 
 def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
-    """Plan a restore of `base` up to the end of its log.
+    """Plan a restore of the backup `base` up to the end of its change log.
 
     With `stop_at_damage`, the log is read now, and the plan ends before the first damaged or
     missing segment.
     """
-    last = log.expected_end(base.revision)
+    last_revision = log.expected_end(base.revision)
     if stop_at_damage:
         try:
-            for _ in log.revisions(base.revision, last):
-                pass
+            for _ in log.revisions(base.revision, last_revision):
+                pass  # read only to find damage
         except LogBroken as broken:
-            last = broken.last
-    at = max((extent.until for extent, _ in log.ending_at(last)), default=base.taken_at)
-    closed = log.closed_at(last)
-    if last == base.revision and not closed:
-        # The log adds nothing.  A closed cluster is excluded, as it needs its last users too.
-        return Plan(base=base, log=log, at=max(at, base.taken_at))
-    users = log.users_at(Mark(last, at))
-    stepped = log.is_time_uncertain(Mark(last, at))
+            last_revision = broken.last
+    end_times = (extent.until for extent, _ in log.ending_at(last_revision))
+    end_time = max(end_times, default=base.taken_at)
+    closed = log.closed_at(last_revision)
+    # Without later writes, the snapshot is used as it is.  A closed cluster is the exception: its
+    # plan must still say that it was closed, and which users it had last.
+    if last_revision == base.revision and not closed:
+        return Plan(base=base, log=log, at=max(end_time, base.taken_at))
+    end = Mark(last_revision, end_time)
     return Plan(
-        base=base, log=log, revision=last, at=at, users=users, closed=closed, time_uncertain=stepped
+        base=base,
+        log=log,
+        revision=last_revision,
+        at=end_time,
+        users=log.users_at(end),
+        closed=closed,
+        time_uncertain=log.is_time_uncertain(end),
     )
 
 
@@ -255,24 +299,29 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
         scopes = [_SearchScope(_log_after(repository, base), [base])]
     else:
         origins = _candidate_origins(repository, request)
-        scopes = _shared_scopes(repository, origins, {*request.refused, *repository.failed})
+        skipped_or_failed_drill = {*request.refused, *repository.failed}
+        scopes = _shared_scopes(repository, origins, skipped_or_failed_drill)
     plan = _plan_to_revision(scopes, moment) if moment.revision else _plan_to_time(scopes, moment)
     if plan is not None:
         return plan
-    if len(origins) > 1:  # an installation that `latest` cannot mean may have that moment, too
-        owned = (
+    if len(origins) > 1:
+        # `latest` may mean several framework IDs, and their common history lacks the moment.  Any
+        # ID of this framework name may have it, so suggest a backup of each.
+        origins_of_framework = (
             timeline.origin
             for timeline in repository.timelines
             if timeline.may_belong_to(request.owner)
         )
-        raise _ambiguous_error(repository, request, [*origins, *owned])
+        raise _ambiguous_error(repository, request, [*origins, *origins_of_framework])
     if not scopes:
         raise _no_backup_error(repository, request)
     refusal = str(not_covered_error(moment, [scope.log for scope in scopes], repository.failed))
     if not moment.revision:
         _require_no_gap(scopes, moment.time, refusal)
-    searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
-    others = [timeline for timeline in repository.timelines if timeline.cluster_id not in searched]
+    fully_searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
+    others = [
+        timeline for timeline in repository.timelines if timeline.cluster_id not in fully_searched
+    ]
     if candidates := _suggest_backups(repository, others, moment):
         refusal += f"; to use another timeline, name its backup: {candidates}"
     raise NoSuchBackup(refusal)
@@ -281,13 +330,16 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
 def _shared_scopes(
     repository: RepositoryView, origins: list[str], unusable: set[str]
 ) -> list[_SearchScope]:
-    """Return the timelines that all of these installations descend from, newest first.
+    """Return the timelines that are in the history of all these framework IDs, newest first.
 
-    A timeline is omitted if all of its backups are named in `unusable`.
+    `origins` are the hashes of the IDs.  A moment in their common history has the same data,
+    whichever of them `latest` means.  A timeline is omitted if all its backups are in `unusable`.
     """
+    if not origins:
+        return []
     lineages = [repository.lineage(origin) for origin in origins]
     scopes: list[_SearchScope] = []
-    for timeline in lineages[0] if lineages else ():
+    for timeline in lineages[0]:
         bases = [backup for backup in timeline.backups if backup.name not in unusable]
         if bases and all(timeline in lineage for lineage in lineages):
             until = min(lineage[timeline] for lineage in lineages)
@@ -309,7 +361,10 @@ def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None
                     "is ambiguous; specify a revision from `etcd-mesos-ctl changes`"
                 )
             match = _choose_base([scope], mark.revision)
-            return match and _exact_plan(match[1], scope.log, mark, moment)
+            if match is None:
+                return None
+            _, backup = match
+            return _exact_plan(backup, scope.log, mark, moment)
     return None
 
 
@@ -320,7 +375,10 @@ def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | 
         return None
     scope, base = match
     mark = Mark(moment.revision, moment.time or scope.log.time_of(moment.revision))
-    in_scope = (mark.at or base.taken_at) <= scope.until
+    # The time is 0 if the log lacks the revision.  The backup's date is then used instead.
+    written_at = mark.at or base.taken_at
+    # A cluster may have kept running after it was copied.  The copy never had those later writes.
+    in_scope = written_at <= scope.until
     return _exact_plan(base, scope.log, mark, moment) if in_scope else None
 
 
@@ -343,6 +401,7 @@ def _choose_base(
         if older and scope.log.last_reachable_revision(older.revision, revision) >= revision:
             return scope, older
         if older and scope.log.end().revision >= revision:
+            # The cluster had the revision, but the log has a gap before it.
             return scope, nearest_newer or older
         if nearest_newer:
             fallbacks.append((scope, nearest_newer))
@@ -381,26 +440,35 @@ def not_covered_error(
 
 
 def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> None:
-    """Raise LogBroken if the time `at` is outside every window because a segment is missing."""
-    for log, bases, until in scopes:
-        base = next((base for base in bases if base.taken_at <= at <= until), None)
-        if base is not None:
+    """Raise LogBroken if the time `at` cannot be restored because a log segment is missing.
+
+    Only the first timeline with a backup from before `at` is checked.  The error's message ends
+    with `refusal`.
+    """
+    for log, backups, until in scopes:
+        backup = next((backup for backup in backups if backup.taken_at <= at <= until), None)
+        if backup is not None:
             later = [extent for extent, _ in log.by_time(at, at).segments if extent.until >= at]
-            resumes_after = max((extent.after for extent in later), default=0)
-            if (last := log.last_reachable_revision(base.revision, resumes_after)) < resumes_after:
-                raise log.gap_error(last, resumes_after, f"is missing, so {refusal}")
+            # To join those later segments, the log must lead from the backup to this revision.
+            needed_revision = max((extent.after for extent in later), default=0)
+            reachable_revision = log.last_reachable_revision(backup.revision, needed_revision)
+            if reachable_revision < needed_revision:
+                fault = f"is missing, so {refusal}"
+                raise log.gap_error(reachable_revision, needed_revision, fault)
             return
 
 
 def _ambiguous_error(
     repository: RepositoryView, request: Request, origins: Sequence[str]
 ) -> NoSuchBackup:
-    """Return the error for a `latest` that may mean any of `origins`, with a backup of each."""
+    """Return the error for a `latest` that may mean several framework IDs, with a backup of each.
+
+    `origins` are the hashes of those IDs.
+    """
     timelines = [timeline for timeline in repository.timelines if timeline.origin in origins]
-    moment = request.source.at
-    candidates = _suggest_backups(repository, timelines, moment) or _suggest_backups(
-        repository, timelines, None
-    )
+    candidates = _suggest_backups(repository, timelines, request.source.at)
+    if not candidates:  # every backup is later than the requested moment
+        candidates = _suggest_backups(repository, timelines, moment=None)
     return NoSuchBackup(f"latest is ambiguous; {_naming_advice(request)}: {candidates}")
 
 
@@ -408,7 +476,7 @@ def _no_backup_error(repository: RepositoryView, request: Request) -> NoSuchBack
     """Return the error for a request without a usable backup, with other frameworks' backups."""
     if request.refused:
         return NoSuchBackup(f"there is no backup before {request.refused[-1]}")
-    if candidates := _suggest_backups(repository, repository.timelines, None):
+    if candidates := _suggest_backups(repository, repository.timelines, moment=None):
         advice = f"to use another's, {_naming_advice(request)}"
         return NoSuchBackup(f"there is no usable backup of this framework; {advice}: {candidates}")
     return NoSuchBackup("there is no backup")
@@ -424,19 +492,19 @@ def _naming_advice(request: Request) -> str:
 def _suggest_backups(
     repository: RepositoryView, timelines: Iterable[Timeline], moment: Moment | None
 ) -> str:
-    """Suggest each installation's last backup before `moment`, as text for an error message.
+    """Suggest the last backup before `moment` of each framework ID, as text for an error message.
 
     Backups that failed their drill are suggested only if there is no other.
     """
-    time = (moment and moment.time) or math.inf
-    revision = (moment and moment.revision) or math.inf
+    max_time = moment.time if moment and moment.time else math.inf
+    max_revision = moment.revision if moment and moment.revision else math.inf
     by_origin: dict[str, str] = {}
     for timeline in timelines:
         failed_last = sorted(timeline.backups, key=lambda backup: backup.name in repository.failed)
         before = (
             backup
             for backup in failed_last
-            if backup.taken_at <= time and backup.revision <= revision
+            if backup.taken_at <= max_time and backup.revision <= max_revision
         )
         backup = next(before, None)
         if backup is None or timeline.origin in by_origin:

@@ -26,8 +26,11 @@ def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str,
     `undo` says whether restoring the backup undoes a restore.  Earlier versions stored no reason,
     so their undo backups are recognised by `undo_backups`, the names in the scheduler's record.
     """
-    if (manifest.leftover or manifest.survivor) and not manifest.reason:
-        return {"reason": "former member" if manifest.leftover else "before reseed", "undo": False}
+    if not manifest.reason:
+        if manifest.leftover:
+            return {"reason": "former member", "undo": False}
+        if manifest.survivor:
+            return {"reason": "before reseed", "undo": False}
     if manifest.before_restore:
         return {"reason": "before restore -prefix", "undo": True}
     reason = manifest.reason or (BEFORE_RESTORE if manifest.name in undo_backups else "")

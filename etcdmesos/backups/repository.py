@@ -62,26 +62,32 @@ class RepositoryView:
         self._logs: dict[Timeline, Log] = {}
 
     def timelines_of(self, origin: str) -> list[Timeline]:
-        """Return the timelines of the installation `origin`, newest first."""
+        """Return the timelines of the framework ID with the hash `origin`, newest first."""
         return [timeline for timeline in self.timelines if timeline.origin == origin]
 
     def lineage(self, origin: str) -> dict[Timeline, float]:
-        """Return the timelines of the installation `origin` and of its ancestors, newest first.
+        """Return the timelines of one framework ID and of its ancestors, newest first.
 
-        An ancestor is an earlier installation of the same owner that it was restored from, directly
-        or not.  Each timeline maps to the Unix time until which it is part of the history of
-        `origin`, because an ancestor may have kept running after the restore.
+        `origin` is the hash of that ID.  An ancestor is an earlier ID of the same framework name
+        that it was restored from, directly or not.  An ancestor may have kept running after the
+        restore, so each timeline maps to the Unix time until which it is part of this history.
         """
         valid_until: dict[Timeline, float] = {}
         current = self.timelines_of(origin)
         until = math.inf
-        owner = current[0].owner if current else ""
-        while current and current[0] not in valid_until and current[0].may_belong_to(owner):
-            valid_until |= dict.fromkeys(current, until)
-            if (branch := current[-1].branch) is None:
+        framework_name = current[0].owner if current else ""
+        while current:
+            newest = current[0]
+            oldest = current[-1]
+            already_visited = newest in valid_until
+            if already_visited or not newest.may_belong_to(framework_name):
                 break
-            current = self.timelines_of(origin_in(branch.backup))
-            until = min(until, branch.at)
+            valid_until |= dict.fromkeys(current, until)
+            restore = oldest.branch
+            if restore is None:
+                break
+            current = self.timelines_of(origin_in(restore.backup))
+            until = min(until, restore.at)
         return valid_until
 
     def log(self, timeline: Timeline) -> Log:
@@ -103,6 +109,7 @@ class RepositoryView:
         matching = [timeline for timeline in self.timelines if timeline.cluster_id == cluster_id]
         if matching:
             return self.log(max(matching, key=lambda timeline: timeline.backups[0].revision))
+        # No manifest names this cluster, so search the log folders of generations without backups.
         known = {(timeline.origin, timeline.generation) for timeline in self.timelines}
         without_timeline = (folders for key, folders in self._orphans.items() if key not in known)
         orphans = next(
@@ -130,10 +137,10 @@ class RepositoryView:
         return orphans
 
     def _belong_to_cluster(self, folders: Sequence[str], cluster_id: str) -> bool:
-        """Return whether these orphaned folders have the log of the cluster `cluster_id`.
+        """Return whether these folders, whose backups are gone, have the log of `cluster_id`.
 
-        Without a manifest, only a segment names the cluster.  This tries the last two segments of
-        the last folder that has any.
+        Without a manifest, only a segment names the cluster, and reading another cluster's segment
+        raises BadSegment.  This tries the last two segments of the last folder that has any.
         """
         for folder in reversed(folders):
             [extents] = self._segments.listings([folder])

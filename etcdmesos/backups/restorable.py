@@ -48,13 +48,12 @@ def key_fault(
 def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> Fault | None:
     """Return a Fault if the log lacks a segment that `plan` needs, or that was stored earlier.
 
-    `extents` are now in the folder of the plan's backup.  `stored` is the run of segments that was
-    verified there before.
+    `extents` are the segments that are now in the folder of the plan's backup.  `stored` covers the
+    segments that were verified there before.
     """
     base = plan.base
-    if plan.log.last_reachable_revision(base.revision) >= plan.revision and not has_lost_segments(
-        extents, base, stored
-    ):
+    reaches_planned_revision = plan.log.last_reachable_revision(base.revision) >= plan.revision
+    if reaches_planned_revision and not has_lost_segments(extents, base, stored):
         return None
     last_revision = last_reachable_revision(extents, base.revision)
     where = f"after revision {last_revision} in the change log of {base.name}"
@@ -62,7 +61,10 @@ def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> F
 
 
 def has_lost_segments(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> bool:
-    """Return whether `extents` no longer continue the backup `base` as far as `stored` did."""
+    """Return whether segments that followed the backup `base` have vanished from the target.
+
+    `stored` covers the segments that were verified earlier, and `extents` are those listed now.
+    """
     if stored is None:
         return False
     run = run_from(extents, base.revision)

@@ -49,6 +49,8 @@ class Doubts:
 def _lease_warning(doubts: Doubts) -> str:
     """Return the warning about leases whose TTLs were guessed, or ""."""
     ttls = doubts.guessed_ttls
+    if not ttls:
+        return ""
     lease_list = ", ".join(
         f"{lease_id(lease)} ({ttls[lease]} s)" for lease in sorted(ttls)[:MAX_LEASES_NAMED]
     )
@@ -56,7 +58,7 @@ def _lease_warning(doubts: Doubts) -> str:
         lease_list += (
             f" and {len(ttls) - MAX_LEASES_NAMED} more, which `backup fetch -output=json` lists"
         )
-    return lease_list and f"the TTLs of these leases are unknown and were guessed: {lease_list}"
+    return f"the TTLs of these leases are unknown and were guessed: {lease_list}"
 
 
 def lease_id(lease: int) -> str:
@@ -67,8 +69,8 @@ def lease_id(lease: int) -> str:
 def _alarm_warning(doubts: Doubts) -> str:
     """Return the warning about a CORRUPT alarm in the backup, or "".
 
-    No alarm is restored.  A new cluster has only one copy of the data, and etcd raises NOSPACE
-    again if that is too large.
+    A restore drops all alarms.  CORRUPT means that members differ, but the restored members all
+    start from the same data.  NOSPACE needs no warning, as etcd raises it again if necessary.
     """
     warning = "the backup was taken during a CORRUPT alarm, which is not restored: check the data"
     return warning if doubts.corrupt_alarm else ""
@@ -123,10 +125,12 @@ def access_warning(restored: Users, present: Users) -> str:
 
     `restored` replaces the cluster's `present` users.  Return "" if there is no such risk.
     """
-    if restored.enabled is False:
+    if restored.enabled is False:  # None means that it is unknown
         disabled = "warning: authentication will be disabled, so anyone can read and write"
         return disabled if present.enabled else ""
-    if not (restored.enabled or present.enabled) or (restored.known and restored == present):
+    uses_authentication = restored.enabled or present.enabled
+    users_unchanged = restored.known and restored == present
+    if not uses_authentication or users_unchanged:
         return ""
     return (
         "warning: users and passwords are restored too; if root's password has changed since then, "

@@ -68,7 +68,9 @@ class Keep:
         values = dict(rules)
         if len(values) < len(rules):
             raise ValueError(f"'{text}': set the number, the age and each tier only once")
-        if 0 in (values.get("count"), values.get("seconds")) or not any(values.values()):
+        # A tier may be 0, as long as another rule keeps something.
+        zero_count_or_age = values.get("count") == 0 or values.get("seconds") == 0
+        if zero_count_or_age or not any(values.values()):
             raise ValueError(f"'{text}': the newest backup is always kept, so the minimum is 1")
         seconds = values.pop("seconds", None)
         return cls(seconds=seconds, **{name: int(number) for name, number in values.items()})
@@ -76,12 +78,13 @@ class Keep:
     def __str__(self) -> str:
         """Format the rules as `parse` reads them."""
         rules = {name: value for name, value in asdict(self).items() if value}
-        count = rules.pop("count", "")
-        seconds = rules.pop("seconds", 0)
-        tiers = (f"{tier}={number}" for tier, number in rules.items())
-        return ",".join(
-            filter(None, (str(count), seconds and units.exact_duration(seconds), *tiers))
-        )
+        parts = []
+        if count := rules.pop("count", None):
+            parts.append(str(count))
+        if seconds := rules.pop("seconds", None):
+            parts.append(units.exact_duration(seconds))
+        parts += [f"{tier}={number}" for tier, number in rules.items()]
+        return ",".join(parts)
 
 
 @frozen
@@ -94,15 +97,21 @@ class Retention:
     @property
     def period(self) -> float:
         """Return for how many seconds every moment stays restorable."""
-        return max(self.keep.seconds or 0, ((self.keep.count or 1) - 1) * self.interval)
+        intervals_between_backups = (self.keep.count or 1) - 1
+        return max(self.keep.seconds or 0, intervals_between_backups * self.interval)
 
     def covers(self, other: Retention) -> bool:
         """Return whether this keeps at least the period and the tiers that `other` promises."""
-        return self.period >= other.period and all(
-            max(getattr(self.keep, tier) or 0, self.period // seconds)
-            >= (getattr(other.keep, tier) or 0)
-            for tier, seconds in _MAX_TIER_SECONDS.items()
-        )
+        if self.period < other.period:
+            return False
+        for tier, tier_seconds in _MAX_TIER_SECONDS.items():
+            promised = getattr(other.keep, tier) or 0
+            kept_by_tier = getattr(self.keep, tier) or 0
+            # A period of 7 days, for example, keeps as much as `daily=7`.
+            kept_by_period = self.period // tier_seconds
+            if max(kept_by_tier, kept_by_period) < promised:
+                return False
+        return True
 
 
 def _parse_rule(text: str) -> tuple[str, float]:
@@ -131,10 +140,10 @@ def expired(
     backup that passed a drill is kept too, and everything younger than an hour.  A snapshot without
     a manifest is deleted only if it is older than the restorable period, which may need its log.
     """
-    with_leftovers = newest_first(
+    including_former_members = newest_first(
         backup for backup in catalogue.backups if origin_in(backup.name) == origin
     )
-    backups = tuple(manifest for manifest in with_leftovers if not manifest.leftover)
+    backups = tuple(manifest for manifest in including_former_members if not manifest.leftover)
     if not backups:
         return ()
     drills = catalogue.drills
@@ -150,7 +159,8 @@ def expired(
     period = _needed_for_period(backups, catalogue, keep, max_gap, interval)
     kept.update(backup.name for backup in period)
     ages = _ages(backups, catalogue.read_at, max_gap)
-    # A backup before a restore must not push out the one that is being restored.
+    # A restore of some keys first takes a backup.  That backup does not count towards `keep`, or
+    # it could make the backup that is being restored expire.
     newer_counts = accumulate((not backup.before_restore for backup in backups), initial=0)
     deletable = [
         (manifest.taken_at, manifest.name)
@@ -158,24 +168,35 @@ def expired(
         if manifest.name not in kept
         and _exceeds_count_and_age(newer_count, ages[manifest.name], keep)
     ]
+    deletable += _expired_unfinished(catalogue, origin, backups, period)
+    deletable += [
+        (backup.taken_at, backup.name)
+        for backup in _expired_of_former_members(including_former_members, catalogue.read_at)
+    ]
+    return tuple(name for _, name in sorted(deletable))
+
+
+def _expired_unfinished(
+    catalogue: Catalogue, origin: str, backups: tuple[Manifest, ...], period: tuple[Manifest, ...]
+) -> list[tuple[float, str]]:
+    """Return the start time and name of each snapshot without a manifest that may be deleted.
+
+    `backups` are the complete backups of the framework `origin`.  `period` are those that must stay
+    restorable, newest first.  They may need the change log in an unfinished snapshot's folder.
+    """
     period_start = min(backup.taken_at for backup in period)
     # Segments that were stored during the period's first backup may be only in the folder before.
     previous_start = max(
         (backup.taken_at for backup in backups if backup.taken_at < period_start), default=0.0
     )
-    deletable += [
-        (begun_at, name)
-        for name, begun_at in catalogue.unfinished
-        if origin_in(name) == origin
-        and catalogue.read_at - begun_at > MIN_AGE_SECONDS
-        and begun_at
-        < (previous_start if generation_in(name) == period[-1].generation else period_start)
-    ]
-    deletable += [
-        (backup.taken_at, backup.name)
-        for backup in _expired_leftovers(with_leftovers, catalogue.read_at)
-    ]
-    return tuple(name for _, name in sorted(deletable))
+    deletable = []
+    for name, begun_at in catalogue.unfinished:
+        in_first_generation = generation_in(name) == period[-1].generation
+        needed_since = previous_start if in_first_generation else period_start
+        old_enough = catalogue.read_at - begun_at > MIN_AGE_SECONDS
+        if origin_in(name) == origin and old_enough and begun_at < needed_since:
+            deletable.append((begun_at, name))
+    return deletable
 
 
 def _needed_for_period(
@@ -200,49 +221,54 @@ def _needed_for_period(
     for index, backup in enumerate(backups):
         age = ages[backup.name]
         drill = catalogue.drills.get(backup.name)
-        if age < 0 or backup.survivor or backup.before_restore:
+        dated_in_future = age < 0
+        taken_without_quorum = backup.survivor
+        if dated_in_future or taken_without_quorum or backup.before_restore:
             continue
         gap = age - previous_age
         previous_age = age
         intervals_covered += gap / interval if gap < interval else 1
         covers_age = keep.seconds is None or age >= keep.seconds + _SNAPSHOT_DELAY_SECONDS
-        if (
-            covers_age
-            and intervals_covered >= (keep.count or 1)
-            and (drill is None or drill.passed)
-        ):
+        covers_count = intervals_covered >= (keep.count or 1)
+        failed_drill = drill is not None and not drill.passed
+        if covers_age and covers_count and not failed_drill:
             return backups[: index + 1]
     return backups
 
 
-def _expired_leftovers(backups: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
+def _expired_of_former_members(backups: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
     """Return the backups of former members that may be deleted.  `backups` are newest first.
 
-    Each is kept for a day.  The one with the most writes is kept as long as its generation is.
+    Each is kept for a day.  In each recent generation, the newest of them is kept beyond that.
     """
     kept_generations = sorted({backup.generation for backup in backups})[-GENERATIONS_KEPT:]
-    leftovers = [backup for backup in backups if backup.leftover]
+    of_former_members = [backup for backup in backups if backup.leftover]
     newest_by_generation = {
         backup.generation: backup
-        for backup in reversed(leftovers)
+        for backup in reversed(of_former_members)  # a newer backup overwrites an older one
         if backup.generation in kept_generations
     }
-    old = (backup for backup in leftovers if read_at - backup.taken_at > LEFTOVERS_KEPT_SECONDS)
+    old = (
+        backup for backup in of_former_members if read_at - backup.taken_at > LEFTOVERS_KEPT_SECONDS
+    )
     return (backup for backup in old if backup not in newest_by_generation.values())
 
 
 def _last_of_generations(backups: tuple[Manifest, ...]) -> set[str]:
     """Return the name of the newest backup of each recent generation.  `backups` are newest first.
 
-    If that backup was taken without a quorum, the newest one with a quorum is included too.
+    Each reseed or restore begins a generation.  A backup that was taken without quorum may lack
+    acknowledged writes, so the generation's newest backup with a quorum is always included too.
     """
-    kept_generations = sorted({manifest.generation for manifest in backups})[-GENERATIONS_KEPT:]
-    last: dict[tuple[int, bool], str] = {}
-    for manifest in backups:
-        superseded = manifest.survivor and (manifest.generation, False) in last
-        if manifest.generation in kept_generations and not superseded:
-            last.setdefault((manifest.generation, manifest.survivor), manifest.name)
-    return set(last.values())
+    recent_generations = sorted({backup.generation for backup in backups})[-GENERATIONS_KEPT:]
+    names = set()
+    for generation in recent_generations:
+        of_generation = [backup for backup in backups if backup.generation == generation]
+        names.add(of_generation[0].name)
+        taken_with_quorum = [backup for backup in of_generation if not backup.survivor]
+        if taken_with_quorum:
+            names.add(taken_with_quorum[0].name)
+    return names
 
 
 def _last_passed_drills(usable: tuple[Manifest, ...], drills: Mapping[str, Drill]) -> set[str]:
@@ -251,15 +277,16 @@ def _last_passed_drills(usable: tuple[Manifest, ...], drills: Mapping[str, Drill
     `usable` are the backups that have not failed a drill, newest first.
     """
     passed = [backup.name for backup in usable if backup.name in drills]
-    return {*passed[:1], *[name for name in passed if drills[name].hash_compared][:1]}
+    hash_compared = [name for name in passed if drills[name].hash_compared]
+    return {names[0] for names in (passed, hash_compared) if names}
 
 
 def _kept_by_tiers(backups: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str]:
     """Return the names that the rules `hourly` to `monthly` keep.  `backups` are newest first.
 
     Periods without a backup are not counted, so neither an outage nor a clock that jumps ahead
-    empties a tier.  A backup is ignored if it may lack acknowledged writes, precedes a restore of
-    some keys, or is dated in the future.
+    empties a tier.  A backup is ignored if it was taken without quorum (`survivor`), was taken just
+    before a restore of some keys, or is dated in the future.
     """
     eligible = [
         backup
@@ -268,9 +295,10 @@ def _kept_by_tiers(backups: tuple[Manifest, ...], keep: Keep, read_at: float) ->
     ]
     kept: set[str] = set()
     for tier, period_of in TIERS.items():
+        periods_to_keep = getattr(keep, tier) or 0
         newest_by_period: dict[object, str] = {}
         for manifest in eligible:
-            if len(newest_by_period) == (getattr(keep, tier) or 0):
+            if len(newest_by_period) == periods_to_keep:
                 break
             newest_by_period.setdefault(period_of(manifest.taken_at), manifest.name)
         kept.update(newest_by_period.values())
@@ -284,12 +312,14 @@ def _ages(backups: tuple[Manifest, ...], read_at: float, max_gap: float) -> dict
     precedes it, and a gap between two backups counts as at most `max_gap`.  The age is negative if
     the backup's date is in the future.
     """
+    # From oldest to newest: move each date forward to the latest one so far that is in the past.
     dates = {}
     latest_date = -math.inf
     for manifest in reversed(backups):
         if manifest.taken_at <= read_at:
             latest_date = max(latest_date, manifest.taken_at)
         dates[manifest.name] = max(latest_date, manifest.taken_at)
+    # From newest to oldest: add up the gaps between those dates.
     ages = {}
     age = 0.0
     next_date = read_at
@@ -298,7 +328,9 @@ def _ages(backups: tuple[Manifest, ...], read_at: float, max_gap: float) -> dict
         if date <= read_at:
             age = age + min(next_date - date, max_gap)
             next_date = date
-        ages[manifest.name] = age if date <= read_at else read_at - date
+            ages[manifest.name] = age
+        else:
+            ages[manifest.name] = read_at - date
     return ages
 
 

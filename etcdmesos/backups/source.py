@@ -61,7 +61,10 @@ class Source:
 
         A path on the scheduler's host may end in `latest`, too.
         """
-        return self.path.rpartition("/")[2] == LATEST if self.path else not self.within_folder.name
+        if self.path:
+            return self.path.rpartition("/")[2] == LATEST
+        names_a_backup = bool(self.within_folder.name)
+        return not names_a_backup
 
     @property
     def own(self) -> bool:
@@ -80,14 +83,14 @@ class Source:
         )
         on_other_server = other_s3 and folder.startswith("s3://")
         own_folder = "" if on_other_server else _without_user(f"{target}/{cluster}")
-        if is_backup_name(name) and target and _without_user(folder) in ("", own_folder):
+        in_own_folder = _without_user(folder) in ("", own_folder)  # a bare name has no folder
+        if is_backup_name(name) and target and in_own_folder:
             return cls(name=name)
         if text.startswith(_FILE_PREFIX + "/"):
             path = f"{folder}/{name}{SNAPSHOT_SUFFIX}" if is_backup_name(name) else text
             return cls(path=path.removeprefix(_FILE_PREFIX))
-        if (is_backup_name(name) or name == LATEST) and folder.partition("://")[
-            0
-        ] in _REMOTE_SCHEMES:
+        scheme, _, _ = folder.partition("://")
+        if (is_backup_name(name) or name == LATEST) and scheme in _REMOTE_SCHEMES:
             return cls(name=f"{_checked_folder_url(folder)}/{name}")
         if not target:
             raise BadUsage("must be the address of a backup, because there is no -backup-url")
@@ -106,7 +109,10 @@ def _checked_folder_url(folder: str) -> str:
     if "/" not in rest:
         raise BadUsage("names no cluster: it must end in CLUSTER/BACKUP")
     user, at_sign, _ = rest.partition("/")[0].rpartition("@")
-    if (at_sign and scheme != "hdfs") or ":" in user or "?" in folder:
+    has_forbidden_user = bool(at_sign) and scheme != "hdfs"  # only HDFS URLs may name a user
+    has_password = ":" in user
+    has_query = "?" in folder
+    if has_forbidden_user or has_password or has_query:
         raise BadUsage("contains credentials: put them into -restore-credentials-file")
     return folder
 

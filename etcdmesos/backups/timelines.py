@@ -53,7 +53,7 @@ class Timeline:
         return f"{self.origin}-g{self.generation}"
 
     def summary(self) -> str:
-        """Describe the timeline's owner and ending, for a message."""
+        """Name the timeline's framework and say how the timeline ended, for a message."""
         ending = self.ending.value if self.ending else "not ended"
         return f"framework {printable(self.owner) or 'unknown'}, {ending}"
 
@@ -61,6 +61,7 @@ class Timeline:
         """Return the timeline as the HTTP API shows it, with those of `windows` that are its
         own."""
         own_windows = [window for window in windows if window.cluster_id == self.cluster_id]
+        # Only the change log shows that a cluster was closed, so `self.ending` never says so.
         closed = self.ending is None and bool(own_windows) and own_windows[-1].closed
         timeline = evolve(self, ending=Ending.CLOSED) if closed else self
         text = f"timeline {self.name}: {timeline.summary()}, backups: {len(self.backups)}"
@@ -78,12 +79,17 @@ class Timeline:
         }
 
     def may_belong_to(self, owner: str) -> bool:
-        """Return whether `owner` is the timeline's owner, or either of the two is unknown."""
-        return not (owner and self.owner) or owner == self.owner
+        """Return whether the framework with the name `owner` may have taken these backups."""
+        either_name_unknown = not owner or not self.owner
+        return either_name_unknown or owner == self.owner
 
 
 def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
-    """Return all timelines in `catalogue`, grouped by installation, and newest first in each."""
+    """Group the backups in `catalogue` into timelines, one for each etcd cluster ID.
+
+    The timelines of one framework ID are adjacent, newest first.  Backups of former members
+    (`leftover`) belong to no timeline.
+    """
     grouped: dict[str, dict[str, list[Manifest]]] = {}
     for backup in catalogue.backups:
         if not backup.leftover:
@@ -101,14 +107,16 @@ def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
 
 
 def never_ended(catalogue: Catalogue, owner: str) -> tuple[Timeline, ...]:
-    """Return the timelines of `owner` that were neither replaced nor uninstalled."""
+    """Return the timelines of the framework name `owner` whose cluster may still be running."""
     owned = (timeline for timeline in timelines(catalogue) if timeline.may_belong_to(owner))
     return tuple(timeline for timeline in owned if timeline.ending is None)
 
 
 def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> list[Timeline]:
-    """Build one installation's timelines, newest first, from the backups of each of its
-    clusters."""
+    """Build the timelines of the framework ID with the hash `origin`, newest first.
+
+    `clusters` has one list of backups for each etcd cluster that the framework has run.
+    """
     newest_first = sorted(clusters, key=lambda backups: -backups[0].generation)
     framework_names = (backup.framework for backups in newest_first for backup in backups)
     owner = next(filter(None, framework_names), "")
@@ -127,8 +135,9 @@ def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> 
 def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     """Return the reseed or restore that the timeline with these backups began with, if any.
 
-    The `oldest` remaining timeline of an installation reports the backup that the installation was
-    restored from, even if the timeline that began with that restore has been deleted.
+    `oldest` says whether it is the oldest remaining timeline of its framework ID.  That one reports
+    the other framework's backup that the data came from.  Otherwise this link would be lost once
+    the timeline that began with that restore is deleted.
     """
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
@@ -140,15 +149,17 @@ def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
 def _successors(
     timeline: Timeline, all_timelines: Iterable[Timeline]
 ) -> list[tuple[Timeline, Branch]]:
-    """Return the timelines that the owner's other installations restored from this installation.
+    """Return the timelines that began with a restore from the framework ID of `timeline`.
 
-    Each comes with the branch that describes its restore.
+    Only those with another ID and the same framework name count.  Each comes with the branch that
+    describes its restore.
     """
     return [
         (other, other.branch)
         for other in all_timelines
         if other.branch is not None
-        and origin_in(other.branch.backup) == timeline.origin != other.origin
+        and origin_in(other.branch.backup) == timeline.origin
+        and other.origin != timeline.origin
         and other.may_belong_to(timeline.owner)
     ]
 
@@ -157,13 +168,15 @@ def _ending(
     timeline: Timeline, all_timelines: Sequence[Timeline], catalogue: Catalogue
 ) -> Ending | None:
     """Return how `timeline` ended, or None if its cluster may still be running."""
-    # Only the newest timeline of an installation, which is listed first, can still be running.
-    if timeline is not next(other for other in all_timelines if other.origin == timeline.origin):
+    # Only the newest timeline of a framework ID, which is listed first, can still be running.
+    newest = next(other for other in all_timelines if other.origin == timeline.origin)
+    if timeline is not newest:
         return Ending.REPLACED
     if timeline.origin in catalogue.uninstalled:
         return Ending.UNINSTALLED
     last_backup = timeline.backups[0]
-    # A cluster that took backups afterwards was only copied, as in a rehearsal.
+    # A restore under another framework ID replaces the cluster, unless the cluster took more
+    # backups after that restore.  Then it was only copied, as in a rehearsal.
     branches = (branch for _, branch in _successors(timeline, all_timelines))
     if any(
         branch.backup == last_backup.name or last_backup.taken_at <= branch.at

@@ -14,27 +14,29 @@ MAX_SKEW_SECONDS = 5.0
 
 
 def final_extents(extents: Collection[Extent]) -> set[Extent]:
-    """Return the segments that no other segment continues by the same clock.
+    """Return the segments at whose last revision and time no other segment begins.
 
-    If such a segment reports a clock step, that step was never undone, so it is unknown which clock
-    was right.
+    If such a segment reports a jump of the system clock, no later segment shows that the clock
+    jumped back.  It is then unknown whether the time before or after the jump was right.
     """
     starts = {(extent.after, extent.since) for extent in extents if extent.since < extent.until}
     return {extent for extent in extents if (extent.last, extent.until) not in starts}
 
 
 def during_step(final_segments: Iterable[Segment], *times: float) -> bool:
-    """Return whether any of `times` falls into a clock step that was never undone.
+    """Return whether any of `times` lies after a jump of the system clock that was never undone.
 
-    Each time is tried both as the log's time and as the system clock's time.
+    `final_segments` are those that no other segment continues.  The log's timestamps ignore a jump,
+    so each time is tried both as the log's time and as the system clock's time.
     """
-    return any(
-        step.since - MAX_SKEW_SECONDS <= at - shift <= segment.extent.until
-        for segment in final_segments
-        if (step := segment.clock_step) is not None
-        for shift in (0.0, step.seconds)
-        for at in times
-    )
+    for segment in final_segments:
+        jump = segment.clock_step
+        if jump is None:
+            continue
+        log_times = [*times, *(at - jump.seconds for at in times)]
+        if any(jump.since - MAX_SKEW_SECONDS <= at <= segment.extent.until for at in log_times):
+            return True
+    return False
 
 
 def occurs_twice(extents: Collection[Extent], at: float, revision: int) -> bool:

@@ -7,7 +7,6 @@ framework may still be running.  Its next backup then cancels the marker, and no
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from functools import reduce
 
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, backup_name_of_file, is_newer, origin_in
 
@@ -16,13 +15,19 @@ CONTENT = b"The framework that took this backup was uninstalled or given up afte
 
 
 def marker_file_name(files: Iterable[str], origin: str) -> str:
-    """Return the name of the marker file for `origin`, or "" if it has no backup among `files`."""
+    """Return the name of the file that marks a framework as uninstalled.
+
+    `origin` is the hash of the framework's ID.  Return "" if it has no backup among `files`.
+    """
     last_backup = _newest_name(files, MANIFEST_SUFFIX, origin)
-    return last_backup and last_backup + SUFFIX
+    return last_backup + SUFFIX if last_backup else ""
 
 
 def marked_origins(files: Collection[str]) -> frozenset[str]:
-    """Return the origins that have a marker file among `files`, and no later backup."""
+    """Return the hashes of the framework IDs that `files` mark as uninstalled.
+
+    A marker does not count if its framework has taken a backup since, because it is still running.
+    """
     origins = {origin_in(backup_name_of_file(file, SUFFIX)) for file in files} - {""}
     return frozenset(
         origin
@@ -35,7 +40,11 @@ def marked_origins(files: Collection[str]) -> frozenset[str]:
 
 def _newest_name(files: Iterable[str], suffix: str, origin: str) -> str:
     """Return the newest backup name of `origin` that has a file with `suffix`, or ""."""
-    names = filter(
-        None, (backup_name_of_file(file, suffix) for file in files if f"-{origin}-" in file)
-    )
-    return reduce(lambda newest, name: name if is_newer(name, newest) else newest, names, "")
+    newest = ""
+    for file in files:
+        if f"-{origin}-" not in file:
+            continue
+        name = backup_name_of_file(file, suffix)
+        if name and is_newer(name, newest):
+            newest = name
+    return newest

@@ -53,7 +53,7 @@ MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
 
 
 def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
-    """Return why the log needs a new backup, or "" if it does not.
+    """Return why the change log cannot continue from its backup (`base`), or "" if it can.
 
     With `closing`, answer as if the cluster were closed.  A closed cluster needs a backup whose
     users are known, and the length of its log does not matter.
@@ -63,8 +63,9 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
         return ""
     if follower.needs_new_base:
         return "a part of it is suspect"
-    if tail.stored > follower.end:
+    if tail.stored > follower.end:  # the next segment would begin after a gap
         return f"the revisions after {follower.end} could not be stored"
+    # The log has only keys, so a change of etcd's users can be restored only from a new backup.
     base_users = follower.base_users
     users = tail.users
     if base_users is not None and users is not None and users.differs_from(base_users):
@@ -75,11 +76,9 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
     )
     if users_became_known or (closing and follower.base.users is None):
         return "the users in the last backup are not known"
-    return (
-        "the log is too long"
-        if follower.segments >= MAX_SEGMENTS_PER_BACKUP and not closing
-        else ""
-    )
+    if follower.segments >= MAX_SEGMENTS_PER_BACKUP and not closing:
+        return "the log is too long"
+    return ""
 
 
 def is_marked_closed(follower: Follower, revision: int) -> bool:
@@ -87,27 +86,35 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
 
     The newest backup and its log then restore the closed cluster exactly, including its users.
     """
-    run = follower.run
+    stored_segments = follower.run
     tail = follower.tail
-    if run is None or tail is None or follower.base != follower.situation.base:
+    follows_newest_backup = follower.base == follower.situation.base
+    if stored_segments is None or tail is None or not follows_newest_backup:
         return False
-    mark_stored = follower.marked is True and run.closed and run.last == revision
-    return (
-        mark_stored and follower.read_closed_at == revision and _should_mark_closed(follower, tail)
+    # `marked` is None while it is unknown whether the last change of the mark reached the target.
+    mark_stored = (
+        follower.marked is True and stored_segments.closed and stored_segments.last == revision
     )
+    users_read_after_closing = follower.read_closed_at == revision
+    return mark_stored and users_read_after_closing and _should_mark_closed(follower, tail)
 
 
 def expire_reads(follower: Follower) -> Follower:
-    """Forget earlier reads, so that only a new read confirms the closed cluster's users."""
+    """Forget that etcd was read since the cluster was closed, so that it must be read again.
+
+    Closing stops writes but not changes to etcd's users, so an earlier read may be out of date.
+    """
     return with_fields(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
 def closed_mark_removed(follower: Follower) -> bool:
     """Return whether the newest stored segment has no closed mark, and no mark can still arrive."""
-    base = follower.base
     situation = follower.situation
-    if base is None or base != situation.base or situation.closed_at:
+    follows_newest_backup = follower.base is not None and follower.base == situation.base
+    still_closed = bool(situation.closed_at)
+    if not follows_newest_backup or still_closed:
         return False
+    # `marked` is None while it is unknown whether the last change of the mark reached the target.
     runs = follower.runs
     return follower.marked is False and bool(runs) and not runs[-1].closed
 
@@ -115,15 +122,17 @@ def closed_mark_removed(follower: Follower) -> bool:
 def _should_mark_closed(model: Follower, tail: TailState) -> bool:
     """Return whether the next segment must be marked as closed.
 
-    The tail must end at the closed cluster's last revision, and its users and TTLs must have been
-    read.  A mark that an earlier scheduler stored is kept, even if no member answers this one.
+    The revisions in memory (`tail`) must end at the closed cluster's last revision, and its users
+    and lease TTLs must have been read.  A mark that an earlier scheduler stored is kept, even if no
+    member answers this one.
     """
-    closed_at = model.situation.closed_at
-    run = model.run
-    if not closed_at or tail.last != closed_at or new_backup_reason(model):
+    final_revision = model.situation.closed_at  # 0 if the cluster is open
+    if not final_revision or tail.last != final_revision or new_backup_reason(model):
         return False
-    complete = model.read_closed_at == closed_at and not tail.awaits_ttls
-    return complete or (run is not None and run.closed)
+    read_after_closing = model.read_closed_at == final_revision
+    stored_segments = model.run
+    already_marked = stored_segments is not None and stored_segments.closed
+    return (read_after_closing and not tail.awaits_ttls) or already_marked
 
 
 # Conditions
@@ -142,8 +151,10 @@ def cluster_replaced(context: Context) -> bool:
 def former_log_finished(context: Context) -> bool:
     """Return whether the former cluster's remaining revisions are stored, or cannot be stored."""
     model = context.model
-    cannot_store = model.base is None or bool(model.store_failure)
-    return not model.under_way(StoreSegment) and (cannot_store or not _has_unstored_changes(model))
+    if model.under_way(StoreSegment):
+        return False
+    has_no_backup = model.base is None
+    return has_no_backup or bool(model.store_failure) or not _has_unstored_changes(model)
 
 
 def tail_is_suspect(context: Context) -> bool:
@@ -160,13 +171,13 @@ def tail_discarded(context: Context) -> bool:
 
 
 def has_newer_backup(context: Context) -> bool:
-    """Return whether the newest backup is another than the one whose folder is open."""
-    model = context.model
-    return model.situation.base not in (None, model.base)
+    """Return whether there is a newer backup than the one whose folder receives the segments."""
+    newest_backup = context.model.situation.base
+    return newest_backup is not None and newest_backup != context.model.base
 
 
 def backup_gone(context: Context) -> bool:
-    """Return whether the target has lost the backup whose folder was open."""
+    """Return whether the target has lost the backup whose folder received the segments."""
     return context.model.base is None
 
 
@@ -178,8 +189,8 @@ def newest_folder_is_open(context: Context) -> bool:
 def needs_backup(context: Context) -> bool:
     """Return whether the log needs a new backup, for any of the reasons in `new_backup_reason`.
 
-    The result is False while a segment is being stored.  A read may report that segment before the
-    store does, which looks like a gap.
+    The result is False while a segment is being stored.  The watch may report its revisions as
+    stored before the segment is added to the model, which would look like a gap in the log.
     """
     return bool(new_backup_reason(context.model)) and not context.model.under_way(StoreSegment)
 
@@ -204,10 +215,10 @@ def _has_unstored_changes(model: Follower) -> bool:
 
 
 def start_following(context: Context) -> Context:
-    """Reset the follower to follow the scheduler's current cluster.
+    """Reset the model, to write the change log of the scheduler's current cluster.
 
-    The listings of earlier logs are kept, unless a part of the log is suspect.  In that case the
-    log also needs a new backup.
+    The lists of stored segments are kept, unless a part of the log is suspect, which means that it
+    may come from a corrupt member.  In that case the log also needs a new backup.
     """
     old = context.model
     fresh = Follower(
@@ -226,9 +237,10 @@ def start_following(context: Context) -> Context:
 def handle_changes_read(context: Context) -> Context:
     """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    closed_at = context.model.reading_closed_at
+    # A read shows a closed cluster's final users only if it began after the cluster was closed.
+    closed_revision_at_start = context.model.reading_closed_at
     return context.update(
-        read_at=context.now, missed=False, read_failure="", read_closed_at=closed_at
+        read_at=context.now, missed=False, read_failure="", read_closed_at=closed_revision_at_start
     )
 
 
@@ -252,44 +264,50 @@ def handle_read_failure(context: Context) -> Context:
 
 
 def _with_tail(context: Context, tail: TailState) -> Context:
-    """Record the new state of the tail, and since when it has had unstored changes.
+    """Record which revisions are in memory (`tail`), and since when some have been unstored.
 
-    If the stored log has all of the tail's revisions, also record that it is complete as of now.
+    If the stored log has all of them, also record that it is complete as of now.
     """
     model = context.model
     unstored_since = context.now if model.unstored_since is None else model.unstored_since
     context = context.update(
         tail=tail,
         unstored_since=unstored_since if tail.unstored else None,
+        # If the backup's manifest lacks etcd's users, assume the first ones that the watch reports.
         base_users=model.base_users or tail.users,
     )
-    if model.base is not None and tail.last <= model.end and tail.until > model.complete_until:
+    everything_stored = model.base is not None and tail.last <= model.end
+    if everything_stored and tail.until > model.complete_until:
         return context.update(complete_at=context.now, complete_until=tail.until)
     return context
 
 
 def handle_log_opened(context: Context) -> Context:
-    """Make the backup whose folder was just opened the base, so that new segments go there."""
+    """Store new segments in the backup's folder that was just opened, and note what it contains."""
     event = event_of(context, LogOpened)
     model = context.model
     assert isinstance(context.ended, OpenLog)
     base = context.ended.base
     older = {**model.logs, **event.logs}
     runs = older.pop(base.name, ())
+    watched_users = model.tail.users if model.tail is not None else None
+    # After a part of the log became suspect, the first folder to be opened is not enough.  Only a
+    # backup that replaces that one counts as new.
+    still_needs_backup = model.needs_new_base and model.base is None
     return context.update(
         base=base,
         runs=runs,
         older=older,
         segments=event.segments,
-        base_users=base.users or (model.tail.users if model.tail is not None else None),
+        base_users=base.users or watched_users,
         refill_tried=False,
-        needs_new_base=model.needs_new_base and model.base is None,
+        needs_new_base=still_needs_backup,
         store_failure="",
     )
 
 
 def handle_segment_stored(context: Context) -> Context:
-    """Add the stored segment to the known runs, and record how far the log is complete."""
+    """Add the stored segment to the known ones, and record how far the log is complete."""
     event = event_of(context, SegmentStored)
     model = context.model
     context = context.update(
@@ -301,7 +319,9 @@ def handle_segment_stored(context: Context) -> Context:
         stored_until=event.extent.until,
         marked=event.extent.closed,
     )
-    if event.extent.last <= context.model.end and event.tail.unstored_bytes < SEGMENT_BYTES:
+    no_gap_before_segment = event.extent.last <= context.model.end
+    has_backlog = event.tail.unstored_bytes >= SEGMENT_BYTES
+    if no_gap_before_segment and not has_backlog:
         context = context.update(
             complete_at=model.store_requested_at, complete_until=event.extent.until
         )
@@ -331,22 +351,20 @@ def read_changes(context: Context) -> Context:
     restart_at = _restart_revision(model, member.revision)
     refill = _should_refill_gap(model, member.revision)
     if refill and model.under_way(StoreSegment):
-        return context
+        return context  # that segment may move the end of the stored log
     command = ReadChanges(
         cluster_id=model.cluster_id,
         client_url=member.client_url,
         outside=member.outside,
         restart_at=model.end if refill else restart_at,
     )
+    # Remember which revisions may come from this member, in case it turns out to be corrupt.
+    if model.tail is None:
+        context = context.update(first_watched_revision=member.revision)
+    last_read_revision = model.tail.last if model.tail else 0
     context = context.update(
         reading_closed_at=model.situation.closed_at,
-        first_watched_revision=member.revision
-        if model.tail is None
-        else model.first_watched_revision,
-        sources={
-            **model.sources,
-            member.name: max(member.revision, model.tail.last if model.tail else 0),
-        },
+        sources={**model.sources, member.name: max(member.revision, last_read_revision)},
     )
     return context.update(refill_tried=model.refill_tried or refill).ask(command)
 
@@ -359,8 +377,9 @@ def _restart_revision(model: Follower, member_revision: int) -> int:
     """
     if model.tail is None:
         return member_revision
-    behind = member_revision - model.tail.last
-    return member_revision if behind > MAX_BACKLOG_REVISIONS or (model.missed and behind > 0) else 0
+    backlog = member_revision - model.tail.last
+    next_revision_compacted = model.missed and backlog > 0
+    return member_revision if backlog > MAX_BACKLOG_REVISIONS or next_revision_compacted else 0
 
 
 def _should_refill_gap(model: Follower, member_revision: int) -> bool:
@@ -370,13 +389,17 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
     may need.  So it requires that the cluster serves, or that no revisions are in memory.
     """
     tail = model.tail
-    if model.base is None or tail is None or tail.stored <= model.end:
+    if model.base is None or tail is None:
         return False
-    safe_to_drop_tail = model.situation.serving or tail.after == tail.last
-    worth_trying = not (model.store_failure or model.missed or model.refill_tried)
-    return (
-        safe_to_drop_tail and worth_trying and member_revision - model.end <= MAX_BACKLOG_REVISIONS
-    )
+    has_gap = tail.stored > model.end
+    if not has_gap:
+        return False
+    memory_is_empty = tail.after == tail.last
+    safe_to_restart = model.situation.serving or memory_is_empty
+    history_compacted = model.missed
+    worth_trying = not (model.store_failure or history_compacted or model.refill_tried)
+    can_catch_up = member_revision - model.end <= MAX_BACKLOG_REVISIONS
+    return safe_to_restart and worth_trying and can_catch_up
 
 
 def _watch_is_restarting(model: Follower) -> bool:
@@ -390,7 +413,8 @@ def _watch_is_restarting(model: Follower) -> bool:
 def discard_changes(context: Context) -> Context:
     """Drop the revisions in memory, without waiting for the target."""
     model = context.model
-    if model.emptied or model.under_way(ReadChanges):
+    already_dropped = model.emptied
+    if already_dropped or model.under_way(ReadChanges):
         return context
     return context.ask(DiscardChanges(cluster_id=model.cluster_id))
 
@@ -420,6 +444,8 @@ def store_segment(context: Context) -> Context:
     tail = context.model.tail
     if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
         return context
+    # A restart of the watch replaces the revisions in memory, so wait for it.  While a replaced
+    # cluster's log is being finished, there is no such restart to wait for.
     if model.phase != "finishing" and _watch_is_restarting(model):
         return context
     closed = _should_mark_closed(model, tail)
@@ -444,14 +470,19 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     """
     situation = model.situation
     runs = model.runs
-    catching_up = tail.last < model.first_watched_revision < math.inf and not tail.unstored
-    if catching_up and not (runs and runs[-1].closed):
-        # An empty segment would say that the cluster is still at this revision.
+    watch_has_begun = model.first_watched_revision < math.inf
+    catching_up = watch_has_begun and tail.last < model.first_watched_revision
+    stored_as_closed = bool(runs) and runs[-1].closed
+    if catching_up and not tail.unstored and not stored_as_closed:
+        # An empty segment would wrongly say that the cluster is still at this old revision.
         return None
-    if not runs or tail.users != model.stored_users or tail.unstored_step:
+    folder_is_empty = not runs
+    clock_jumped = tail.unstored_step
+    if folder_is_empty or tail.users != model.stored_users or clock_jumped:
         return now
     # Add or remove the closed mark immediately, also if it is unknown whether the target has it.
-    if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:
+    mark_is_correct = stored_as_closed == closed and model.marked == closed
+    if tail.last >= runs[-1].last and not mark_is_correct:
         return now
     not_reading = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
@@ -461,11 +492,8 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
         return None
     # An empty segment extends the restorable window of an idle cluster.
     idle_seconds = tail.until - (model.stored_until or runs[-1].until)
-    return (
-        now
-        if idle_seconds >= (situation.interval if not_reading else IDLE_SEGMENT_SECONDS)
-        else None
-    )
+    max_idle_seconds = situation.interval if not_reading else IDLE_SEGMENT_SECONDS
+    return now if idle_seconds >= max_idle_seconds else None
 
 
 def request_backup(context: Context) -> Context:

@@ -267,33 +267,40 @@ class Follower(Stateful):
 
     def may_have_read(self, member: str, after: int) -> bool:
         """Return whether any of the log after revision `after` may have been read from `member`."""
-        return self.first_watched_revision > after or self.sources.get(member, -1) >= after
+        # An earlier scheduler wrote the log before this one began, and may have watched any member.
+        partly_from_earlier_scheduler = self.first_watched_revision > after
+        last_watched_revision = self.sources.get(member, -1)  # -1 if it was never watched
+        return partly_from_earlier_scheduler or last_watched_revision >= after
 
     @property
     def logs(self) -> Mapping[str, tuple[Extent, ...]]:
-        """Return the runs in every listed folder, including the open one, by backup name."""
+        """Return the known segments of each backup, merged where they have no gap, by its name."""
         return self.older if self.base is None else {**self.older, self.base.name: self.runs}
 
     def with_older_logs(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
-        """Return a follower that has these listings too, ignoring one of the open folder."""
+        """Return a copy that also knows these segments, which are given by backup name.
+
+        The backup that receives new segments is ignored, because `runs` tracks its segments.
+        """
         older = {**self.older, **logs}
-        older.pop(self.base.name if self.base else "", None)
+        if self.base is not None:
+            older.pop(self.base.name, None)
         return self if older == self.older else with_fields(self, {"older": older})
 
     def without_older_logs(self, backups: Collection[str]) -> Follower:
-        """Return a follower without the listings of these backups' folders."""
+        """Return a copy that has forgotten which segments these older backups have."""
         older = {name: runs for name, runs in self.older.items() if name not in backups}
         return with_fields(self, {"older": older}) if backups else self
 
     def without_base(self) -> Follower:
-        """Return a follower without an open folder, for when the target has lost its backup."""
+        """Return a copy with no backup to store segments for, after the target has lost it."""
         return with_fields(self, {"base": None, "runs": (), "complete_until": 0.0})
 
     def with_lost_segments(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
-        """Return a follower that knows that segments were lost from the open folder.
+        """Return a copy that knows that the target has lost segments of the current backup.
 
-        A check found only `remains` of the run `stored`.  Segments that were stored after that run
-        still count.
+        A check expected the segments that `stored` covers, but found only those in `remains`.
+        Segments that were stored after the check began still count.
         """
         stored_later = [
             run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)
@@ -306,13 +313,14 @@ class Follower(Stateful):
 
     @property
     def run(self) -> Extent | None:
-        """Return the stored segments that continue `base` without a gap, or None."""
+        """Return the stored segments that continue the backup `base` without a gap, or None."""
         base = self.base
         return None if base is None else run_from(self.runs, base.revision)
 
     @property
     def end(self) -> int:
-        """Return the newest revision that `base` and its segments can restore; 0 without a base."""
-        run = self.run
-        base = self.base
-        return run.last if run is not None else base.revision if base is not None else 0
+        """Return the newest revision that the backup `base` and its segments can restore, or 0."""
+        if self.base is None:
+            return 0
+        segments = self.run
+        return self.base.revision if segments is None else segments.last

@@ -43,8 +43,11 @@ def wait_for_backup(
         )
         context = context.update(backups=view)
     assert view.waiting_removal is not None
-    deadline = view.waiting_removal[1] + REMOVAL_WAIT_SECONDS
-    return (context, False) if context.now >= deadline else (context.wake_by(deadline), True)
+    _, waiting_since = view.waiting_removal
+    deadline = waiting_since + REMOVAL_WAIT_SECONDS
+    if context.now >= deadline:
+        return context, False
+    return context.wake_by(deadline), True
 
 
 def is_backed_up(model: Model, now: float) -> bool:
@@ -65,17 +68,21 @@ def is_backed_up(model: Model, now: float) -> bool:
 def ask_for_backup(context: Context, reason: str) -> Context:
     """Request a backup, unless one is already requested, in progress, or waiting for a retry."""
     view = context.model.backups
-    if view.requested or view.failures or (view.run is not None and not view.run.is_of_leftover):
+    # The upload of a former member's data is no backup of this cluster.
+    in_progress = view.run is not None and not view.run.is_of_leftover
+    if view.requested or view.failures or in_progress:
         return context
     return context.update(backups=evolve(view, requested=True, reason=reason))
 
 
 def removal_backup_blocker(model: Model, now: float) -> Reason | None:
     """Return a reason if a member's removal is waiting for a backup, or else None."""
-    awaited = model.backups.waiting_removal
-    if awaited is None or now >= awaited[1] + REMOVAL_WAIT_SECONDS:
+    if model.backups.waiting_removal is None:
         return None
-    return Reason(Code.WAITING_FOR_BACKUP, member=awaited[0])
+    member_name, waiting_since = model.backups.waiting_removal
+    if now >= waiting_since + REMOVAL_WAIT_SECONDS:
+        return None
+    return Reason(Code.WAITING_FOR_BACKUP, member=member_name)
 
 
 def reset_backup_wait(context: Context) -> Context:

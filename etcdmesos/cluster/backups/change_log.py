@@ -28,47 +28,56 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
 
 
 def plan_change_log(context: Context) -> Context:
-    """Update the follower's view of the cluster, and send the commands that are due.
+    """Run the follower, the state machine that reads etcd's changes and stores them as a log.
 
     This continues without ZooKeeper and Mesos, because it does no harm if two schedulers store
     segments.
     """
     model = context.model
-    if not model.settings.change_log_interval or not (
-        model.store.loaded or model.follower.cluster_id
-    ):
+    cluster_known = model.store.loaded or model.follower.cluster_id
+    if not model.settings.change_log_interval or not cluster_known:
         return context
-    if model.phase == "recovering" and model.record.served:
+    cluster_may_have_data = model.record.served
+    if model.phase == "recovering" and cluster_may_have_data:
+        # Segments go into the newest backup's folder, so the list of backups is needed already.
         context = plan_catalogue_read(context)
-    return plan_marking_suspect_log(_plan_saving_hash(_plan_follower(context)))
+    context = _plan_follower(context)
+    context = _plan_saving_hash(context)
+    return plan_marking_suspect_log(context)
 
 
 def _plan_follower(context: Context) -> Context:
-    """Run a step of the follower if the cluster has changed, or if the follower's timer is due."""
+    """Step the change log's state machine if the cluster has changed, or if its timer is due."""
     model = context.model
     situation = _situation_for_follower(model, context.now)
     wake_at = model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=with_fields(model.follower, {"situation": situation}))
-    elif wake_at is None or context.now < wake_at:
-        return context if wake_at is None else context.wake_by(wake_at)
+    elif wake_at is None:
+        return context
+    elif context.now < wake_at:
+        return context.wake_by(wake_at)
     return _step_follower(context, TimerFired())
 
 
 def _plan_saving_hash(context: Context) -> Context:
-    """Store the hash on which a majority last agreed in the change log.
+    """Store the data hash on which a majority last agreed, so that a drill can check the log.
 
     The hash of a single member is not stored, because it could not prove that the log is wrong.
     """
-    model, view = context.model, context.model.comparison
-    base = model.follower.base
-    agreed = view.last_result.agreed if len(view.last_result.agreeing) > 1 else None
-    if base is None or agreed is None or agreed == view.stored_hash or not model.may_change_record:
+    model = context.model
+    comparison = model.comparison
+    backup = model.follower.base  # the backup whose folder receives the change log
+    several_agree = len(comparison.last_result.agreeing) > 1
+    agreed = comparison.last_result.agreed if several_agree else None
+    if backup is None or agreed is None or not model.may_change_record:
         return context
-    follows_base = base.cluster_id == view.cluster_id and agreed.revision > base.revision
-    if not follows_base or model.follower.store_failure or model.under_way(SaveHash):
+    if agreed == comparison.stored_hash:
         return context
-    return context.ask(SaveHash(backup=base.name, agreed=agreed))
+    after_backup = backup.cluster_id == comparison.cluster_id and agreed.revision > backup.revision
+    if not after_backup or model.follower.store_failure or model.under_way(SaveHash):
+        return context
+    return context.ask(SaveHash(backup=backup.name, agreed=agreed))
 
 
 def handle_save_hash_outcome(context: Context, command: Command) -> Context:
@@ -80,7 +89,7 @@ def handle_save_hash_outcome(context: Context, command: Command) -> Context:
 
 
 def forward_to_follower(context: Context, _command: Command | None = None) -> Context:
-    """Pass the current event, the outcome of one of the follower's commands, to the follower."""
+    """Pass the outcome of a command to the change log's state machine, which sent that command."""
     if not context.model.follower.cluster_id:
         return context
     situation = _situation_for_follower(context.model, context.now)
@@ -89,22 +98,25 @@ def forward_to_follower(context: Context, _command: Command | None = None) -> Co
 
 
 def _note_caught_up(context: Context) -> Context:
-    """Remember the epoch and the cluster once the follower has caught up with a serving member."""
-    model, follower = context.model, context.model.follower
-    tail, member = follower.tail, follower.situation.member
-    if (
-        tail is None
-        or member is None
-        or not (follower.situation.serving and model.may_change_record)
-    ):
+    """Remember that the change log's watch has reached a serving member's newest revision.
+
+    This holds only for the current scheduler epoch and cluster, so those are what is remembered.
+    """
+    model = context.model
+    follower = model.follower
+    in_memory = follower.tail
+    member = follower.situation.member
+    if in_memory is None or member is None:
         return context
-    if follower.cluster_id != model.record.cluster_id or tail.last < member.revision:
+    if not follower.situation.serving or not model.may_change_record:
+        return context
+    if follower.cluster_id != model.record.cluster_id or in_memory.last < member.revision:
         return context
     return context.update(follower_caught_up_in=(model.record.epoch, follower.cluster_id))
 
 
 def _step_follower(context: Context, event: Event) -> Context:
-    """Run one step of the follower, and emit its commands.
+    """Run one step of the change log's state machine (the follower), and emit its commands.
 
     A request for a backup is handled here, and is reported to the follower as done.
     """
@@ -113,7 +125,7 @@ def _step_follower(context: Context, event: Event) -> Context:
     context = context.emit(
         *(command for command in step.commands if not isinstance(command, RequestBackup))
     )
-    if step.model.phase == "discarding":
+    if step.model.phase == "discarding":  # the revisions in memory are being dropped
         context = context.update(follower_caught_up_in=None)
     if RequestBackup() in step.commands:
         return _step_follower(
@@ -123,7 +135,7 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 
 def _situation_for_follower(model: Model, now: float) -> Situation:
-    """Return the facts about the cluster and its backups that the follower needs."""
+    """Return the facts about the cluster and its backups that the change log's writer needs."""
     newest_first = base_backups(model)
     state = assess(model, now)
     view = model.backups
@@ -135,6 +147,7 @@ def _situation_for_follower(model: Model, now: float) -> Situation:
         serving=state.serving,
         public_keys=in_force(model).public_keys,
         suspect=suspect,
+        # No backup receives segments while a part of the log may come from a corrupt member.
         base=None if suspect else next(newest_first, None),
         previous=None if suspect else next(newest_first, None),
         backing_up=view.requested or view.run is not None or view.failures > 0,
@@ -143,7 +156,7 @@ def _situation_for_follower(model: Model, now: float) -> Situation:
 
 
 def _member_to_watch(model: Model, leader: str) -> MemberToWatch | None:
-    """Return the member whose changes the follower should watch, or None if no voter responds.
+    """Return the member to watch for the change log, or None if no voter responds.
 
     Prefer a member that is not suspected of corruption.  Among those, prefer the leader, which has
     every write first, and then the newest revision.
@@ -168,10 +181,15 @@ def _member_to_watch(model: Model, leader: str) -> MemberToWatch | None:
 def restorable_windows(model: Model) -> tuple[Window, ...]:
     """Return the windows of time to which this framework's backups can restore, oldest first."""
     follower = model.follower
-    return tuple(
-        evolve(window, until=max(window.until, follower.complete_until))
-        if (window.cluster_id, window.last) == (follower.cluster_id, follower.end)
-        else window
-        for cluster_id, older in older_logs(model).items()
-        for window in older.windows(open_log(model, cluster_id))
-    )
+    windows = []
+    for cluster_id, coverage in older_logs(model).items():
+        for window in coverage.windows(open_log(model, cluster_id)):
+            ends_current_log = (
+                window.cluster_id == follower.cluster_id and window.last == follower.end
+            )
+            if ends_current_log:
+                # An idle cluster stores segments rarely, but the watch knows that nothing changed.
+                windows.append(evolve(window, until=max(window.until, follower.complete_until)))
+            else:
+                windows.append(window)
+    return tuple(windows)

@@ -54,24 +54,29 @@ def plan_checks(context: Context) -> Context:
         return context.wake_by(model.checks.due_at)
     newest = next(base_backups(model), None)
     if newest is None and model.phase != "closed" and not model.checks.lost:
-        return context  # the first backup is due anyway
-    if _must_wait(model, context.now):
+        # The first backup is due anyway.  That is not so in a closed cluster, which takes no
+        # scheduled backups, or if the target has lost the newest backup.
         return context
+    if _check_must_wait(model, context.now):
+        return context
+    older_backups = installation(model).with_logs[1:]
+    # The check must find the segments that this scheduler has stored for the newest backup.
+    stored_segments = follower.run if follower.base == newest else None
     check = CheckRestorable(
         origin=origin_of(model.record.framework_id),
         newest=newest.name if newest else "",
-        older=tuple(round_robin(installation(model).with_logs[1:], model.checks.turn, 1)),
+        older=tuple(round_robin(older_backups, model.checks.turn, count=1)),
         with_log=bool(model.settings.change_log_interval),
         public_keys=in_force(model).public_keys,
-        stored=follower.run if follower.base == newest else None,
+        stored=stored_segments,
     )
     return _update_checks(context, outdated=False).ask(check)
 
 
-def _must_wait(model: Model, now: float) -> bool:
+def _check_must_wait(model: Model, now: float) -> bool:
     """Return whether a check must wait, because the target is in use or the cluster is down.
 
-    It also waits until suspect segments of the change log are marked.
+    It also waits until log segments that may come from a corrupt member are marked at the target.
     """
     busy = model.under_way(CheckRestorable, ListLogs, ReadCatalogue, DeleteBackup)
     opening = model.follower.under_way(OpenLog)
@@ -87,17 +92,20 @@ def handle_restorable_checked(context: Context) -> Context:
     if not isinstance(check, CheckRestorable) or known_catalogue is None or model.checks.outdated:
         return context
     context = _update_follower_logs(context, check, event)
-    if evolve(event.catalogue, read_at=known_catalogue.read_at) != known_catalogue:
+    backups_changed = evolve(event.catalogue, read_at=known_catalogue.read_at) != known_catalogue
+    if backups_changed:
         context = apply_catalogue(context, event.catalogue)
     context = _update_checks(
         context, due_at=context.now + CHECK_INTERVAL_SECONDS, turn=model.checks.turn + 1, failures=0
     )
     if context.model.checks.lost:
-        return context
+        return context  # the loss of the newest backup is already reported as the fault
     fault = event.fault or _launch_fault(context.model, context.now)
     if fault:
         return _report_fault(context, fault)
     if not target_has_protections(context.model):
+        # A rebuilt record takes its encryption keys, retention and reseed policy from the
+        # manifests, which lack the current ones.
         context = ask_for_backup(context, FOR_PROTECTIONS)
     return _update_checks(context, fault="", repairs=0)
 
@@ -105,29 +113,28 @@ def handle_restorable_checked(context: Context) -> Context:
 def _update_follower_logs(
     context: Context, check: CheckRestorable, event: RestorableChecked
 ) -> Context:
-    """Tell the change log's follower which segments the check found, and which are lost."""
-    follower, base = context.model.follower, context.model.follower.base
-    if any(follower.older.get(name, runs) != runs for name, runs in event.logs.items()):
-        follower = follower.without_older_logs(
-            follower.older
-        )  # other folders may have changed, too
+    """Tell the change log's state machine which segments the check found, and which are lost."""
+    follower = context.model.follower
+    known_logs = follower.older
+    if any(name in known_logs and known_logs[name] != runs for name, runs in event.logs.items()):
+        # One folder has changed since it was listed.  Others may have too, so list all again.
+        follower = follower.without_older_logs(known_logs)
     follower = follower.with_older_logs(event.logs)
-    remains = event.logs.get(check.newest, ())
-    if (
-        base
-        and base.name == check.newest
-        and check.stored
-        and has_lost_segments(remains, base, check.stored)
-    ):
-        follower = follower.with_lost_segments(check.stored, remains)
+    open_backup = follower.base  # its folder receives new segments
+    if open_backup and open_backup.name == check.newest and check.stored:
+        found_segments = event.logs.get(check.newest, ())
+        if has_lost_segments(found_segments, open_backup, check.stored):
+            follower = follower.with_lost_segments(check.stored, found_segments)
     return context.update(follower=follower, follower_wakes_at=context.now)
 
 
 def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Use a catalogue that was read from the target, and report if it lacks the newest backup."""
+    """Use a list of backups that was read from the target, and report if it lacks the newest."""
+    # The list should have the backup that is already reported as lost, or else the newest so far.
     newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
-    if catalogue.lacks(saved_newest := notes_of(context.model.record).newest_backup):
+    saved_newest = notes_of(context.model.record).newest_backup
+    if catalogue.lacks(saved_newest):
         expected = saved_newest
     context = with_catalogue(context, catalogue)
     context = context.update(record=with_protections(context.model.record, context.model))
@@ -136,6 +143,7 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     newest_listed = next(base_backups(context.model), None)
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
+        # Nothing is missing, so clear an earlier report of a lost backup.
         return _update_checks(context, lost="", fault="") if context.model.checks.lost else context
     problem = BROKEN_BACKUP_REASON if expected in catalogue.broken else MISSING
     return _report_fault(_update_checks(context, lost=expected), Fault(f"{expected} {problem}"))
@@ -152,14 +160,18 @@ def reread_catalogue_soon(context: Context) -> Context:
 def _launch_fault(model: Model, now: float) -> Fault | None:
     """Return a fault if new members could not start from the newest backup, or else None."""
     newest = next(base_backups(model), None)
-    blocker = newest and backup_blocker(model, newest.name, newest.size, newest.etcd_version)
+    if newest is None:
+        return None
+    blocker = backup_blocker(model, newest.name, newest.size, newest.etcd_version)
     if blocker is None:
         return None
     member = member_to_back_up(model, assess(model, now), now)
-    backup_helps = member and not backup_blocker(
-        model, "", estimated_snapshot_size(model, member), member.etcd_version
-    )
-    return Fault(str(blocker), backup_helps=bool(backup_helps))
+    if member is None:
+        return Fault(str(blocker), backup_helps=False)
+    # Would a new backup, which has no name yet, be blocked too?
+    new_size = estimated_snapshot_size(model, member)
+    new_backup_blocker = backup_blocker(model, "", new_size, member.etcd_version)
+    return Fault(str(blocker), backup_helps=not new_backup_blocker)
 
 
 def _report_fault(context: Context, fault: Fault) -> Context:
@@ -176,6 +188,7 @@ def recheck_after_new_backup(context: Context) -> Context:
     view = context.model.checks
     if not view.fault:
         return context
+    # Besides the newest backup, a check reads one older backup.  Turn 0 selects the previous one.
     return _update_checks(
         context, fault="", lost="", repairs=view.repairs + 1, due_at=context.now, turn=0
     )

@@ -38,9 +38,12 @@ def plan_drills(context: Context) -> Context:
     if view.last is not None and not view.saved:
         return context.ask(SaveDrill(drill=view.last))
     backup = _backup_to_drill(model)
-    if backup is None or model.under_way(DrillBackup) or model.record.suspect_logs:
+    if backup is None or model.under_way(DrillBackup):
         return context
-    due_at = max(view.again_at, _next_drill_at(model, settings.drill_interval, context.now))
+    if model.record.suspect_logs:
+        return context  # the drill could replay segments that may come from a corrupt member
+    retry_at = view.again_at
+    due_at = max(retry_at, _next_drill_at(model, settings.drill_interval, context.now))
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.ask(DrillBackup(manifest=backup, seconds=settings.timeout_for_size(backup.size)))
@@ -56,12 +59,13 @@ def _backup_to_drill(model: Model) -> Manifest | None:
 def _next_drill_at(model: Model, interval: float, now: float) -> float:
     """Return when the next drill is due.
 
-    That is now, unless the last drill found no fault in a backup of the current generation.
+    It is due now if the last drill found a fault, or if no backup of the current generation has had
+    a drill.  Otherwise it is due one interval after the last drill.
     """
     last = last_drill(model)
     if last is None or not last.flawless or generation_in(last.backup) != model.record.generation:
         return now
-    last_at = last.at - model.settings.wall_clock
+    last_at = last.at - model.settings.wall_clock  # from Unix time to the monotonic clock
     # A time far in the future comes from a wrong clock, and must not delay drills.
     return now if last_at > now + interval else last_at + interval
 
@@ -75,7 +79,7 @@ def handle_backup_drilled(context: Context) -> Context:
     """Apply the result of a drill, and request a new backup after the first failure in a row.
 
     If the backup itself was bad, another member is preferred for the next one.  If the change log
-    did not match, it becomes suspect.
+    did not lead to the members' hash, it is saved as suspect, so that restores skip it.
     """
     drill = event_of(context, BackupDrilled).drill
     model = context.model
@@ -87,8 +91,9 @@ def handle_backup_drilled(context: Context) -> Context:
     if drill.log_matches is False and model.may_change_record:
         context = suspect_log_after(context, drill.backup)
     if drill.passed:
-        first_failure = drill.log_failure and (previous is None or previous.flawless)
-        return ask_for_backup(context, AFTER_FAILED_DRILL) if first_failure else context
+        # The snapshot is intact, but its change log may not be.
+        first_log_failure = drill.log_failure and (previous is None or previous.flawless)
+        return ask_for_backup(context, AFTER_FAILED_DRILL) if first_log_failure else context
     view = context.model.backups
     avoided = {**view.avoided_until, backup.member: context.now + AVOID_MEMBER_SECONDS}
     context = context.update(backups=evolve(view, avoided_until=avoided))
@@ -115,9 +120,10 @@ def handle_drill_outcome(context: Context, command: Command) -> Context:
 def drill_problem(model: Model) -> Reason | None:
     """Return a reason if the last drill failed or could not be run, or else None."""
     if (last := last_drill(model)) is not None and not last.passed:
-        passed = installation(model).last_passed
-        return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=passed)
+        good_backup = installation(model).last_passed
+        return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=good_backup)
     if last is not None and last.log_failure:
+        # This snapshot is intact, so there is no need to name another backup that passed.
         return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed="")
     if model.drills.failure:
         return Reason(Code.DRILL_NOT_RUN, said=model.drills.failure)

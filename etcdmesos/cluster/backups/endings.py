@@ -37,7 +37,7 @@ MARK_TIMEOUT_SECONDS = 15.0
 
 
 def find_unended_timelines(context: Context) -> Context:
-    """Remember the newest backup of each timeline in the catalogue that never ended."""
+    """Remember the newest backup of each cluster that was neither replaced nor uninstalled."""
     catalogue = event_of(context, e.CatalogueRead).catalogue
     unended = never_ended(catalogue, context.model.settings.framework_name)
     return _update_endings(context, unended=tuple(timeline.backups[0] for timeline in unended))
@@ -60,37 +60,48 @@ def handle_mark_uninstalled_outcome(context: Context, command: Command) -> Conte
 
 
 def look_for_timelines(context: Context) -> Context:
-    """Read the backup target before a new cluster is bootstrapped, restored or adopted."""
+    """Read the backup target before a new cluster is bootstrapped, restored or adopted.
+
+    Its backups may show that an earlier cluster of this name was lost rather than uninstalled.
+    """
     model, now = context.model, context.now
     view = model.backups
-    if model.settings.backups is None or not (
-        awaits(model.record, Origin.EMPTY) or awaits_flag(model)
-    ):
+    if model.settings.backups is None:
+        return context
+    awaits_bootstrap = awaits(model.record, Origin.EMPTY)
+    awaits_restore_or_adoption = awaits_flag(model)
+    if not (awaits_bootstrap or awaits_restore_or_adoption):
         return context
     if model.endings.reading_since is None:
         context = _update_endings(context, reading_since=now)
-    look_at = min(
-        view.next_list_at, now + (RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS)
-    )
-    context = plan_catalogue_read(context.update(backups=evolve(view, next_list_at=look_at)))
+    read_interval = RETRY_SECONDS if view.catalogue is None else REFRESH_SECONDS
+    next_list_at = min(view.next_list_at, now + read_interval)
+    context = plan_catalogue_read(context.update(backups=evolve(view, next_list_at=next_list_at)))
     wait = wait_for_target(context.model, now)
     return context if wait is None or wait.until is None else context.wake_by(wait.until)
 
 
 def plan_endings(context: Context) -> Context:
-    """Save which timelines block a bootstrap, and mark those that the operator has abandoned."""
+    """Save which earlier clusters block a bootstrap, because their backups show no uninstall.
+
+    If the operator has abandoned such a cluster, mark it as uninstalled at the backup target.
+    """
     model = context.model
     if (blocking := unended_backups(model)) != model.record.unended_backups:
         context = context.update_record(unended_backups=blocking)
     for backup in model.endings.unended:
         origin = origin_in(backup.name)
-        if is_abandoned(model, backup.name) and origin != origin_of(model.record.framework_id):
+        of_other_framework = origin != origin_of(model.record.framework_id)
+        if is_abandoned(model, backup.name) and of_other_framework:
             context = _mark_uninstalled(context, origin)
     return context
 
 
 def end_own_timeline(context: Context) -> tuple[Context, bool]:
-    """Mark this framework as uninstalled at the target, and return whether to wait for that."""
+    """Mark this framework as uninstalled at the target, and return whether to wait for that.
+
+    Without the marker, its backups would block the next cluster of this name.
+    """
     model = context.model
     if model.settings.backups is None or not model.record.framework_id:
         return context, False
@@ -104,7 +115,7 @@ def end_own_timeline(context: Context) -> tuple[Context, bool]:
 
 
 def _mark_uninstalled(context: Context, origin: str) -> Context:
-    """Store the uninstall marker for `origin`, unless this scheduler has already stored it."""
+    """Store the uninstall marker of the framework ID with the hash `origin`, unless it is done."""
     marked = origin in context.model.endings.marked_origins
     return context if marked else context.ask(MarkUninstalled(origin=origin))
 

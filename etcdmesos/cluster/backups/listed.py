@@ -15,18 +15,21 @@ from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Put `catalogue` into the model, and forget all that refers to backups that it lacks.
+    """Put a new list of backups into the model, and forget all that refers to unlisted backups.
 
-    The result of this scheduler's last drill is added to it.
+    The result of this scheduler's last drill is added, because the target may not have it yet.
     """
     model = context.model
     names = {backup.name for backup in catalogue.backups}
     last_backup = model.backups.last
     drill = model.drills.last
-    last_backup = last_backup if last_backup and last_backup.name in names else None
-    drill = drill if drill and drill.backup in names else None
+    if last_backup is not None and last_backup.name not in names:
+        last_backup = None
+    if drill is not None and drill.backup not in names:
+        drill = None
     if drill is not None:
         catalogue = evolve(catalogue, drills={**catalogue.drills, drill.backup: drill})
+    # The change log's state machine forgets those backups too, and runs at once if it has changed.
     follower = model.follower.without_older_logs(model.follower.older.keys() - names)
     if follower.base is not None and follower.base.name not in names:
         follower = follower.without_base()
@@ -49,15 +52,19 @@ def save_target_notes(context: Context) -> Context:
         return context
     record = with_protections(model.record, model)
     newest = newest_with_quorum(model)
-    if newest not in ("", notes_of(record).newest_backup) and not missing_backups(model):
+    newest_changed = newest and newest != notes_of(record).newest_backup
+    # While the target lacks known backups, keep the saved name, which is the evidence of that.
+    if newest_changed and not missing_backups(model):
         record = with_notes(record, newest_backup=newest, backups_unknown=False)
     return context if record is model.record else context.update(record=record)
 
 
 def with_backup(context: Context, manifest: Manifest) -> Context:
     """Add a backup that was just verified to the catalogue, and save it as the newest one."""
-    if context.model.may_change_record and not manifest.survivor:
-        # It replaces a missing backup even if the clock gave it an earlier name.
+    taken_with_quorum = not manifest.survivor
+    if context.model.may_change_record and taken_with_quorum:
+        # Save it even if a wrong clock gave it an earlier name than the saved newest backup.  If
+        # that one is missing from the target, this one replaces it.
         record = context.model.record
         record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)
         context = context.update(record=record)

@@ -20,6 +20,8 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
     """Return the manifest for the snapshot that `member` has sent."""
     record, report = model.record, run.report
     assert report is not None
+    # A snapshot that was saved without quorum may be from the cluster before a reseed, so it has
+    # its own cluster ID and generation.
     cluster = run.survivor or record
     return Manifest(
         name=run.name,
@@ -53,8 +55,8 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
 def _backup_purpose(model: Model, run: BackupRun) -> str:
     """Return the purpose of the backup `run`, for the manifest's `reason`.
 
-    It is "" for a survivor's snapshot and before a restore of keys, which have their own fields.  A
-    backup that began after a restore asked for one is that restore's undo backup.
+    It is "" for a snapshot taken without quorum and before a restore of some keys, which have their
+    own fields.  A backup that began after a restore asked for one can undo that restore.
     """
     reseed = model.record.reseed
     if run.is_undo and reseed is not None and reseed.point is not None:
@@ -62,18 +64,11 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
     if run.survivor or run.before_restore:
         return ""
     restore = model.pending_rollback()
-    view = model.backups
-    requested_at, restore_point = (
-        (restore.undo_requested_at, restore.point) if restore else (None, None)
-    )
-    if (
-        restore_point is None
-        or requested_at is None
-        or view.upload_prepared_at is None
-        or view.upload_prepared_at < requested_at
-    ):
-        return run.reason or purpose.SCHEDULED
-    return _undo_purpose(model, restore_point)
+    if restore and restore.point is not None and restore.undo_requested_at is not None:
+        began_at = model.backups.upload_prepared_at
+        if began_at is not None and began_at >= restore.undo_requested_at:
+            return _undo_purpose(model, restore.point)
+    return run.reason or purpose.SCHEDULED
 
 
 def _undo_purpose(model: Model, restore_point: RestorePoint) -> str:
@@ -87,9 +82,11 @@ def _unchanged_from(record: Record, revision: int) -> int:
 
     That is so if nothing was written since the reseed, which only bumped the revision.
     """
-    for reseed in record.reseeds[-1:]:
-        if reseed.generation == record.generation and revision == reseed.revision + reseed.bump:
-            return reseed.revision
+    if not record.reseeds:
+        return 0
+    reseed = record.reseeds[-1]
+    if reseed.generation == record.generation and revision == reseed.revision + reseed.bump:
+        return reseed.revision
     return 0
 
 
@@ -107,7 +104,11 @@ def _branch(record: Record, generation: int) -> Branch | None:
 
 
 def _origin_flags(model: Model) -> tuple[str, ...]:
-    """Return the flags that must not start another cluster in place of this one."""
+    """Return each -restore-from or -adopt that this cluster or its ancestors were run with.
+
+    The manifest keeps them, so that a flag which is left on the command line cannot start another
+    cluster in place of this one.
+    """
     flags = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
     flags |= {notes_of(model.record).origin_flag, model.settings.origin_flag}
     return tuple(sorted(flags - {""}))

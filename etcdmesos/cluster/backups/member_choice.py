@@ -55,12 +55,13 @@ def minimum_revision(model: Model, state: Assessment) -> int:
     A corrupt member may have reported a revision that the cluster never had.  So if all other
     voters serve and are below that revision, their newest one is enough.
     """
-    floor = newest_visible_revision(model)
+    newest_seen = newest_visible_revision(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
-    compared = model.comparison.cluster_id == model.record.cluster_id
-    if compared and all(member.name in state.agreeing for member in intact):
-        return min(floor, max((revision_of(model, member) for member in intact), default=floor))
-    return floor
+    hashes_were_compared = model.comparison.cluster_id == model.record.cluster_id
+    if hashes_were_compared and all(member.name in state.agreeing for member in intact):
+        intact_revisions = (revision_of(model, member) for member in intact)
+        return min(newest_seen, max(intact_revisions, default=newest_seen))
+    return newest_seen
 
 
 def estimated_snapshot_size(model: Model, member: Member) -> int:

@@ -30,9 +30,10 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_catalogue_read(context: Context) -> Context:
-    """Apply a catalogue that was read from the target, and work out when the next backup is due.
+    """Apply the list of backups that was read from the target, and schedule the next backup.
 
-    The due time stays as it is after a failed backup, during a backup, and if the newest is lost.
+    The due time stays as it is after a failed backup, during a backup, and if the target has lost
+    the newest backup.
     """
     settings = context.model.settings.backups
     if settings is None:
@@ -46,15 +47,17 @@ def handle_catalogue_read(context: Context) -> Context:
     if not view.failures and view.run is None and not context.model.checks.lost:
         due_at = _next_backup_at(context, settings, catalogue)
         if view.catalogue is not None:
-            due_at = min(due_at, view.due_at)  # a backup dated in the future delays nothing
+            # Only the first read may postpone the next backup.  Otherwise a backup that is dated in
+            # the future would postpone it with every read.
+            due_at = min(due_at, view.due_at)
     return context.update(backups=evolve(context.model.backups, due_at=due_at))
 
 
 def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
     """Return whether the newest backup has vanished while no quorum can replace it.
 
-    As after a failed read, the earlier list then stays: it may prove that a backup is newer than
-    every survivor.
+    The caller then keeps the earlier list of backups, as it does after a failed read.  That list
+    may prove that a backup has newer data than every member from which a reseed could start.
     """
     model = context.model
     listed_before = model.backups.catalogue is not None and not missing_backups(model)
@@ -72,8 +75,9 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
     newest = next(base_backups(context.model), None)
     if newest is None:
         return context.now
-    jitter_share = int(origin, 16) / 0x100000000 * settings.jitter
-    # A clock that was set back must not delay backups for long.
+    fraction = int(origin, 16) / 16**8  # 8 hex digits of a hash, as a number from 0 to 1
+    jitter_share = fraction * settings.jitter
+    # If the clock was set back, a negative age would delay the backup by more than one interval.
     age = max(0.0, catalogue.read_at - newest.taken_at)
     return context.now + max(0.0, settings.interval * (1 - jitter_share) - age)
 
@@ -112,11 +116,16 @@ def handle_backup_verified(context: Context) -> Context:
         context = context.update(
             reseed_view=evolve(context.model.reseed_view, uploaded_undo=manifest.name)
         )
-        view = evolve(view, due_at=context.now)  # also if the rollback is abandoned
-    if manifest.leftover:
+        # The next backup is due at once, whether the rollback completes or is abandoned.
+        view = evolve(view, due_at=context.now)
+    of_former_member = manifest.leftover
+    if of_former_member:  # it is no backup of this cluster, so the schedule stays as it is
         view = evolve(view, run=None if is_current_run else view.run, next_list_at=context.now)
         return save_leftover_upload(context.update(backups=view), manifest.member, manifest.name)
-    fulfilled = view.run.requests if view.run and is_current_run else frozenset()
+    fulfilled_requests = view.run.requests if view.run and is_current_run else frozenset()
+    # A restore of some keys needs a backup first.  It still does if another backup has been
+    # requested, or if this backup was not taken for it.
+    restore_needs_backup = view.before_restore and (view.requested or not manifest.before_restore)
     completed = evolve(
         view,
         run=None if is_current_run else view.run,
@@ -125,16 +134,17 @@ def handle_backup_verified(context: Context) -> Context:
         failures=0,
         failure="",
         last=manifest,
-        requests=view.requests - fulfilled,
-        before_restore=view.before_restore and (view.requested or not manifest.before_restore),
+        requests=view.requests - fulfilled_requests,
+        before_restore=restore_needs_backup,
         reason=view.reason if view.requested else "",
         completed_count=view.completed_count + 1,
         next_list_at=context.now,
     )
     settings = context.model.settings.backups
     due_at = context.now + settings.interval if settings else view.due_at
-    if manifest.survivor:
-        due_at = context.now  # the new cluster has no backup of its own yet
+    taken_without_quorum = manifest.survivor
+    if taken_without_quorum:
+        due_at = context.now  # the reseeded cluster has no backup of its own yet
     else:
         context = recheck_after_new_backup(context)
     return context.update(backups=evolve(completed, due_at=due_at))
@@ -149,9 +159,10 @@ def handle_backup_outcome(context: Context, command: c.Command) -> Context:
     reason = getattr(context.event, "reason", "")
     match command:
         case c.ReadCatalogue():
-            # No backup starts before the first successful read, so count that as a failed backup.
-            after_failure = evolve(view, next_list_at=context.now + settings.again_first)
+            retry_delay = settings.again_first
+            after_failure = evolve(view, next_list_at=context.now + retry_delay)
             if view.catalogue is None:
+                # No backup starts before the first successful read, so report a failed backup.
                 after_failure = evolve(after_failure, failures=view.failures + 1, failure=reason)
             return context.update(backups=after_failure)
         case c.PrepareUpload() if view.run is not None and view.run.stage is BackupStage.OPENING:
@@ -159,13 +170,9 @@ def handle_backup_outcome(context: Context, command: c.Command) -> Context:
         case c.VerifyBackup(manifest=manifest) if _run_has_name(view.run, manifest.name):
             return fail_backup(context, reason)
         case c.DeleteBackup():
-            after_deletion = evolve(
-                view,
-                deletion_failure=view.deletion_failure
-                if done
-                else reason,  # keep an earlier deletion's failure
-            )
-            context = context.update(backups=after_deletion)
+            # A success does not clear an earlier failure, which may be about another backup.
+            deletion_failure = view.deletion_failure if done else reason
+            context = context.update(backups=evolve(view, deletion_failure=deletion_failure))
             return without_backup(context, command.name) if done else context
         case _:
             return context
@@ -198,7 +205,9 @@ def handle_backup_report(context: Context) -> Context:
         return context
     settings = context.model.settings.backups
     assert settings is not None
-    resend_at = context.now + 2 * settings.order_again
+    # The executor has the command, so repeat it only if its reports stop.
+    resend_delay = 2 * settings.order_again
+    resend_at = context.now + resend_delay
     return with_run(
         context, evolve(run, report=report, last_activity_at=context.now, send_command_at=resend_at)
     )
@@ -208,4 +217,6 @@ def _is_older(report: BackupReport, previous: BackupReport | None) -> bool:
     """Return whether `report` was sent before `previous`.  Messages can arrive out of order."""
     if previous is None:
         return False
-    return previous.sending is not Sending.UNDER_WAY or report.sent < previous.sent
+    previous_was_final = previous.sending is not Sending.UNDER_WAY
+    fewer_bytes_sent = report.sent < previous.sent
+    return previous_was_final or fewer_bytes_sent

@@ -19,7 +19,7 @@ def plan_backup_retention(context: Context) -> Context:
     if view.catalogue is None or view.run or model.under_way(ReadCatalogue, DeleteBackup):
         return context
     expired = gate.expired_backups(model)
-    if view.deletion_failure and not expired:
+    if view.deletion_failure and not expired:  # nothing is left to delete, so stop reporting it
         return context.update(backups=evolve(view, deletion_failure=""))
     for name in expired[:MAX_DELETION_CANDIDATES]:
         context = gate.delete_backup(context, name)

@@ -63,6 +63,7 @@ def plan_backups(context: Context) -> Context:
     if settings is None:
         return context
     if (run := context.model.backups.run) is not None and run.is_undo:
+        # This backup would undo a rollback, but this planner runs only after the rollback.
         context = fail_backup(context, "the rollback has ended")
     context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
@@ -73,7 +74,8 @@ def plan_backups(context: Context) -> Context:
 def plan_catalogue_only(context: Context) -> Context:
     """Keep the catalogue current in a phase that takes no backups and deletes none.
 
-    A backup in progress fails, unless it is the undo backup that a rollback waits for.
+    The catalogue is the list of the backups at the target.  A backup in progress fails, unless a
+    rollback waits for it in order to save the data that it is about to replace.
     """
     settings = context.model.settings.backups
     if settings is None:
@@ -93,7 +95,8 @@ def plan_catalogue_read(context: Context) -> Context:
         return context
     if context.now < view.next_list_at:
         return context.wake_by(view.next_list_at)
-    view = evolve(view, next_list_at=context.now + settings.look_again)
+    read_interval = settings.look_again
+    view = evolve(view, next_list_at=context.now + read_interval)
     return context.update(backups=view).ask(ReadCatalogue())
 
 
@@ -120,14 +123,15 @@ def _plan_cancel_message(context: Context) -> Context:
 def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     """Start a backup once it is due or requested, and a member is fit to send it.
 
-    A survivor's snapshot goes first.  Any other backup first waits for a comparison of the members'
-    hashes, and for etcd's users to be read.
+    A snapshot that was saved without quorum (`survivor`) is uploaded first.  Any other backup waits
+    for a comparison of the members' hashes, and for etcd's users to be read.
     """
     model, view = context.model, context.model.backups
     if view.catalogue is None:
         return context
     if model.phase == "closed" and not (view.requested or view.failures):
-        return _set_waiting_since(context, None)  # nothing changes, and no old backup is deleted
+        # A closed cluster needs no scheduled backup: nothing changes, and no old backup is deleted.
+        return _set_waiting_since(context, None)
     if view.survivor is None and not view.requested and context.now < view.due_at:
         return _set_waiting_since(context, None).wake_by(view.due_at)
     if (
@@ -137,22 +141,17 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
         return context.wake_by(view.upload_prepared_at + MIN_BACKUP_GAP_SECONDS)
     if view.survivor is not None:
         return start_survivor_backup(context, view.survivor, settings)
-    if (
-        view.token_refused_at is not None
-        and (model.write_probe.committed_at or 0.0) <= view.token_refused_at
-    ):
-        return context  # the next successful write brings a valid token
+    last_test_write_at = model.write_probe.committed_at or 0.0
+    if view.token_refused_at is not None and last_test_write_at <= view.token_refused_at:
+        return context  # etcd rejected the auth token; the next test write brings a valid one
     member = member_to_back_up(model, assess(model, context.now), context.now)
     if member is None:
         return _set_waiting_since(context, None)  # a probe will show when there is one
     since = context.now if view.wanted_since is None else view.wanted_since
     context, must_wait = wait_for_comparison(context, since)
     users_deadline = since + USERS_TIMEOUT_SECONDS
-    if (
-        model.settings.change_log_interval
-        and _known_users(model) is None
-        and context.now < users_deadline
-    ):
+    awaits_users = model.settings.change_log_interval and _known_users(model) is None
+    if awaits_users and context.now < users_deadline:
         context = context.wake_by(users_deadline)
         must_wait = True
     if must_wait:
@@ -175,7 +174,7 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
 
 
 def _known_users(model: Model) -> Users | None:
-    """Return etcd's users as the change log's follower last read them, or None if unknown."""
+    """Return the state of etcd's users as last read for the change log, or None if unknown."""
     follower = model.follower
     follows_this_cluster = follower.cluster_id == model.record.cluster_id
     return follower.tail.users if follows_this_cluster and follower.tail is not None else None
@@ -191,7 +190,10 @@ def _set_waiting_since(context: Context, since: float | None) -> Context:
 def start_survivor_backup(
     context: Context, survivor: Survivor, settings: BackupSettings
 ) -> Context:
-    """Start to upload a survivor's snapshot.  It is a file, so the cluster need not serve."""
+    """Start to upload a snapshot that an executor has saved from a member without quorum.
+
+    The snapshot is already a file, so the cluster need not serve.
+    """
     context = context.update(backups=evolve(context.model.backups, survivor=None))
     run = BackupRun(
         member=survivor.member,
@@ -206,7 +208,8 @@ def start_survivor_backup(
 def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
     """Make `run` the backup in progress, and ask the target to prepare for `size` bytes."""
     record = context.model.record
-    members = (*record.members, *(leftover.member for leftover in record.leftovers))
+    former_members = [leftover.member for leftover in record.leftovers]
+    members = (*record.members, *former_members)
     in_image = any(member.launch_config.get("image") for member in members)
     command = PrepareUpload(
         origin=origin_of(record.framework_id),
@@ -214,6 +217,8 @@ def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
         epoch=record.epoch,
         size=size,
         seconds=run.deadline - context.now,
+        # An executor in a container image cannot see the agent's folders and CA certificates, so
+        # it sends the snapshot through the scheduler.
         forwarded=in_image or bool(context.model.settings.container_image),
         public_keys=in_force(context.model).public_keys,
     )
@@ -231,7 +236,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
         return fail_backup(context, "it timed out")
     context = context.wake_by(run.deadline)
     if run.stage is BackupStage.COMPARING:
-        return _verify(context, run, settings)
+        return _compare_then_verify(context, run, settings)
     if run.stage is not BackupStage.SENDING:
         return context  # wait for the target's reply, which has its own timeout
     member = context.model.record.member_or_leftover_of_task(run.task_id)
@@ -239,14 +244,17 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
         return fail_backup(context, f"{run.member} has exited")
     report = run.report
     if report is not None and report.sending is Sending.FAILED:
-        if is_access_denied(report.reason) and not (run.is_token_retry or run.is_of_leftover):
+        # A rejected auth token gets one retry, except in the backup of a former member.
+        may_retry = not (run.is_token_retry or run.is_of_leftover)
+        if is_access_denied(report.reason) and may_retry:
             return _retry_with_new_token(context, run)
         return fail_backup(context, f"{run.member}: {report.reason}")
     if report is not None and report.sending is Sending.SENT:
         return _finish_sending(context, member, run, settings)
-    if context.now >= run.last_activity_at + settings.silence:
+    report_deadline = run.last_activity_at + settings.silence
+    if context.now >= report_deadline:
         return fail_backup(context, f"{run.member}'s executor does not answer")
-    context = context.wake_by(run.last_activity_at + settings.silence)
+    context = context.wake_by(report_deadline)
     return _send_backup_command(context, member, run, settings)
 
 
@@ -260,7 +268,8 @@ def _send_backup_command(
     if context.now < run.send_command_at:
         return context.wake_by(run.send_command_at)
     assert run.upload_target is not None
-    resend_at = context.now + settings.order_again
+    resend_delay = settings.order_again
+    resend_at = context.now + resend_delay
     arguments: dict[str, Any] = {
         "task_id": run.task_id,
         "epoch": context.model.record.epoch,
@@ -270,8 +279,13 @@ def _send_backup_command(
         "idle_seconds": settings.idle,
         "user_token": context.model.write_probe.user_token,
     }
-    kept = run.survivor.kept if run.survivor else None
-    command = orders.BackupKept(**arguments, kept=kept) if kept else orders.Backup(**arguments)
+    # The executor sends either a file that it saved earlier, or a new snapshot of its running etcd.
+    saved_snapshot = run.survivor.kept if run.survivor else None
+    command = (
+        orders.BackupKept(**arguments, kept=saved_snapshot)
+        if saved_snapshot
+        else orders.Backup(**arguments)
+    )
     context = with_run(context, evolve(run, send_command_at=resend_at)).wake_by(resend_at)
     return context.emit(executor_message(member, command))
 
@@ -300,20 +314,23 @@ def _finish_sending(
         last_activity_at=context.now,
         deadline=ends_at,
     )
-    return _verify(with_run(context, run), run, settings)
+    return _compare_then_verify(with_run(context, run), run, settings)
 
 
-def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
-    """Compare the members' hashes again, and then ask the target to verify the upload.
+def _compare_then_verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
+    """Check that the sending member is not corrupt, and then have the upload read back.
 
-    The backup fails if the member now differs, because its data may have been corrupted on disk
-    while it was sent.
+    The members' hashes were compared before the snapshot was sent.  They are compared again,
+    because the member's data may have been corrupted on disk in the meantime.  This is skipped for
+    a snapshot that was saved without quorum, which has no majority to compare with.
     """
     assert run.manifest is not None
     assert run.report is not None
     assert run.upload_target is not None
-    if run.survivor is None:
-        context, must_wait = wait_for_comparison(context, run.last_activity_at)
+    taken_with_quorum = run.survivor is None
+    if taken_with_quorum:
+        sending_ended_at = run.last_activity_at
+        context, must_wait = wait_for_comparison(context, since=sending_ended_at)
         if must_wait:
             return context
         member = context.model.record.member_or_leftover_of_task(run.task_id)
@@ -330,8 +347,8 @@ def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Conte
 def _retry_with_new_token(context: Context, run: BackupRun) -> Context:
     """Abandon a backup whose token etcd rejected, and request another one with a new token.
 
-    Authentication may have been enabled, or a password changed.  The member may also have joined or
-    restarted since the last login.
+    A token becomes invalid when authentication is enabled or a password changes.  A member also
+    rejects it if that member has joined or restarted since the scheduler logged in.
     """
     retrying = evolve(context.model.backups, run=None, requested=True, token_refused_at=context.now)
     context = _abandon_upload(context.update(backups=retrying), run)
@@ -362,8 +379,8 @@ def with_run(context: Context, run: BackupRun) -> Context:
 def fail_backup(context: Context, reason: str) -> Context:
     """Fail the backup in progress, delete its partial upload, and schedule a retry.
 
-    The upload of a leftover or of an undo backup is not retried here, and does not count as a
-    failed backup.
+    Two kinds of upload are not retried here, and do not count as a failed backup: a former member's
+    data, and the data that a rollback is about to replace.
     """
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
@@ -376,7 +393,12 @@ def fail_backup(context: Context, reason: str) -> Context:
         context = retry_leftover_upload_later(context, run.task_id, reason)
         return _abandon_upload(context.update(backups=evolve(view, run=None)), run)
     failures = view.failures + 1
-    retry_at = context.now + exponential_backoff(settings.again_first, settings.interval, failures)
+    first_delay = settings.again_first
+    retry_at = context.now + exponential_backoff(first_delay, settings.interval, failures)
+    avoided_until = view.avoided_until
+    if run is not None and run.upload_target is not None:
+        # The target was ready, so the member may be at fault.  Prefer another one for a while.
+        avoided_until = {**avoided_until, run.member: context.now + AVOID_MEMBER_SECONDS}
     failed = evolve(
         view,
         run=None,
@@ -385,9 +407,7 @@ def fail_backup(context: Context, reason: str) -> Context:
         failure=reason,
         requests=view.requests - run.requests if run else view.requests,
         due_at=retry_at,
-        avoided_until=view.avoided_until
-        if run is None or run.upload_target is None
-        else {**view.avoided_until, run.member: context.now + AVOID_MEMBER_SECONDS},
+        avoided_until=avoided_until,
     )
     context = context.update(backups=failed).wake_by(retry_at)
     return context if run is None else _abandon_upload(context, run)
@@ -396,7 +416,7 @@ def fail_backup(context: Context, reason: str) -> Context:
 def _abandon_upload(context: Context, run: BackupRun) -> Context:
     """Delete the partial upload of a failed backup, and queue the cancellation for its executor."""
     if run.upload_target is None:
-        return context
+        return context  # the upload never began
     cancelled = evolve(context.model.backups, pending_cancel=(run.task_id, run.name))
     return context.update(backups=cancelled).emit(
         AbandonBackup(name=run.name, way=run.upload_target)
@@ -404,7 +424,7 @@ def _abandon_upload(context: Context, run: BackupRun) -> Context:
 
 
 def awaits_undo(model: Model) -> bool:
-    """Return whether a rollback waits for the backup in progress."""
+    """Return whether a rollback waits for the backup in progress, which would undo it."""
     reseed = model.record.reseed
     run = model.backups.run
     if reseed is None or run is None:

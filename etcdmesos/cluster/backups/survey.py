@@ -25,29 +25,38 @@ RETRY_SECONDS = 30.0
 
 def unlisted_logs(model: Model) -> tuple[str, ...]:
     """Return the names of the backups whose log folders have not been listed, newest first."""
-    base = model.follower.base
-    return _unlisted(installation(model), model.follower.older, base.name if base else "")
+    open_backup = model.follower.base  # its folder receives new segments, so those are known
+    listed = model.follower.older
+    return _unlisted(installation(model), listed, open_backup.name if open_backup else "")
 
 
 @memoised
-def _unlisted(own_backups: Installation, older: Mapping[str, object], base: str) -> tuple[str, ...]:
-    return tuple(name for name in own_backups.with_logs if name not in older and name != base)
+def _unlisted(
+    own_backups: Installation, listed: Mapping[str, object], open_backup: str
+) -> tuple[str, ...]:
+    """Return the backups with a log folder that is neither listed nor open for new segments."""
+    return tuple(
+        name for name in own_backups.with_logs if name not in listed and name != open_backup
+    )
 
 
 def plan_log_listing(context: Context) -> Context:
     """List the next batch of log folders, if the cluster serves.
 
-    This waits until the change log's follower has opened the newest backup's folder.
+    This waits until new segments go to the newest backup's folder, and until segments that may come
+    from a corrupt member are marked as suspect at the target.
     """
     model, follower = context.model, context.model.follower
     if not model.settings.change_log_interval or not (unlisted := unlisted_logs(model)):
         return context
-    if follower.base != follower.situation.base or model.record.suspect_logs:
+    newest_folder_is_open = follower.base == follower.situation.base
+    if not newest_folder_is_open or model.record.suspect_logs:
         return context
     if model.under_way(ListLogs, CheckRestorable) or not assess(model, context.now).serving:
         return context
     if context.now < model.checks.list_at:
         return context.wake_by(model.checks.list_at)
+    # If the target changes during the listing, `outdated` is set again and the result is dropped.
     context = context.update(checks=evolve(model.checks, outdated=False))
     return context.ask(ListLogs(backups=unlisted[:FOLDERS_PER_BATCH]))
 

@@ -20,7 +20,8 @@ def queue_survivor_backup(
 ) -> Context:
     """Queue the snapshot that a reseed starts from as the next backup.
 
-    Nothing waits for the upload.  The file stays, and the new cluster is backed up at once anyway.
+    The reseed does not wait for the upload.  If the upload fails, the executor still has the file,
+    and the new cluster is backed up at once anyway.
     """
     model, view = context.model, context.model.backups
     if model.settings.backups is None or _already_uploaded(model, snapshot.sha256):
@@ -33,7 +34,11 @@ def queue_survivor_backup(
 def start_undo_backup(
     context: Context, member: Member, snapshot: SavedSnapshot, term: int, *, committed: bool
 ) -> Context:
-    """Start to upload the snapshot of a member that was stopped for a rollback."""
+    """Start to upload the snapshot of a member that was stopped for a rollback.
+
+    `committed` says whether every write in the snapshot is known to be committed.  If not, it is
+    stored like a former member's data (`leftover`), which is restored only by name.
+    """
     model = context.model
     view = model.backups
     if model.settings.backups is None or view.run is not None:
@@ -52,6 +57,7 @@ def start_undo_backup(
 def _describe_survivor(
     model: Model, member: Member, snapshot: SavedSnapshot, term: int
 ) -> Survivor:
+    """Describe a snapshot that the executor of `member` has saved as a file, for its upload."""
     return Survivor(
         member=member.name,
         task_id=member.tasks[-1].id,
@@ -67,6 +73,9 @@ def _describe_survivor(
 def _already_uploaded(model: Model, sha256: str) -> bool:
     """Return whether the snapshot with this hash is the last backup, or is being uploaded."""
     view = model.backups
-    uploading = view.run.survivor if view.run is not None else None
-    completed = view.last is not None and view.last.sha256 == sha256
-    return completed or (uploading is not None and uploading.kept.sha256 == sha256)
+    if view.last is not None and view.last.sha256 == sha256:
+        return True
+    if view.run is None or view.run.survivor is None:
+        return False  # no saved snapshot is being uploaded
+    saved_snapshot = view.run.survivor.kept
+    return saved_snapshot.sha256 == sha256

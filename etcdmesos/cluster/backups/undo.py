@@ -25,10 +25,12 @@ def earlier_restore(
     """
 
     def restored_same_data(restore: CompletedRestore) -> bool:
+        has_undo_backup = bool(restore.before)  # only a restore over a running cluster has one
+        same_backup = not name or name == restore.source
         same_moment = (
             restore.revision == revision if revision else not restore.details.point_in_time
         )
-        return bool(restore.before) and name in ("", restore.source) and same_moment
+        return has_undo_backup and same_backup and same_moment
 
     series_starts = [
         next(series) for matches, series in groupby(restores, restored_same_data) if matches
@@ -43,7 +45,8 @@ def repeat_warning(
     if source.at is not None and not source.at.revision:
         return ""  # only the target knows the revision at that time
     name = backup.name if backup else source.name or source.path
-    first = earlier_restore(restores, name, source.at.revision if source.at else 0)
+    revision = source.at.revision if source.at else 0  # 0 means the snapshot without its log
+    first = earlier_restore(restores, name, revision)
     return f"warning: {_describe_repeat(first)}" if first else ""
 
 

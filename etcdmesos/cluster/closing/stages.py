@@ -29,12 +29,15 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of
 
 
 def plan_closing(context: Context) -> Context:
-    """Take the next step of closing or reopening, and disarm an alarm that came with a snapshot."""
+    """Take the next step of closing or reopening the cluster.
+
+    Closing stops writes with an etcd alarm.  An open cluster is checked for such an alarm too.
+    """
     closure = context.model.record.closure
     if closure is None:
         return _plan_open(context)
     context = _STAGE_PLANNERS[closure.stage](context, closure)
-    # If the closure has changed, run another step soon to tell the change log's follower.
+    # If the closure has changed, run another step soon, so that the change log's writer sees it.
     unchanged = context.model.record.closure == closure
     return context if unchanged else context.wake_by(context.now + NEXT_STEP_DELAY)
 
@@ -49,20 +52,18 @@ def _plan_open(context: Context) -> Context:
     alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing(alarm)]
     if not alarms:
         return context
-    if inherited := [alarm for alarm in alarms if alarm != _own_closing_alarm(model)]:
+    own_alarm = _own_closing_alarm(model)
+    if inherited := [alarm for alarm in alarms if alarm != own_alarm]:
         return _disarm(context, inherited[0])
     # A member that is behind may still report the alarm after a reopening, but a quorum cannot.
     answers = _quorum_answers(model, context.now)
-    quorum_has_alarm = answers and all(
-        _own_closing_alarm(model) in answer.alarms for answer in answers
-    )
-    return (
-        decide(decisions.CLOSURE, context, decisions.AlarmFound()) if quorum_has_alarm else context
-    )
+    if answers and all(own_alarm in answer.alarms for answer in answers):
+        return decide(decisions.CLOSURE, context, decisions.AlarmFound())
+    return context
 
 
 def _plan_stopping(context: Context, _closure: Closure) -> Context:
-    """Raise the closing alarm through a serving member."""
+    """Stop writes by raising the closing alarm through a serving member."""
     via_member = _member_to_ask(context.model, context.now)
     return context if via_member is None else gate.stop_writes(context, via_member)
 
@@ -84,15 +85,12 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
     Otherwise raise the alarm again if writes may not have stopped.
     """
     follower = context.model.follower
-    if new_backup_reason(follower) or (
-        follower.tail is not None and follower.tail.last > closure.revision
-    ):
+    written_after_closing = follower.tail is not None and follower.tail.last > closure.revision
+    if new_backup_reason(follower) or written_after_closing:
         return decide(decisions.CLOSURE, context, decisions.MarkOutdated())
-    return (
-        _plan_stopping(context, closure)
-        if writes_may_continue(context.model, context.now)
-        else context
-    )
+    if writes_may_continue(context.model, context.now):
+        return _plan_stopping(context, closure)
+    return context
 
 
 def _plan_unmarking(context: Context, _closure: Closure) -> Context:
@@ -127,8 +125,9 @@ _STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = 
 def writes_may_continue(model: Model, now: float) -> bool:
     """Return whether writes may not have stopped in a cluster that is being closed.
 
-    That is so if a member's last answer lacks the alarm, or has a revision after the saved one.
-    Either the answer is older than the alarm, or `etcdctl alarm disarm` was run.
+    Closing stops writes with a CORRUPT alarm, and then saves the last revision.  A member's answer
+    may lack that alarm, or have a later revision.  Then either the answer is older than the alarm,
+    or `etcdctl alarm disarm` was run.
     """
     closure = model.record.closure
     assert closure is not None
@@ -139,7 +138,7 @@ def writes_may_continue(model: Model, now: float) -> bool:
 
 
 def users_check_pending(model: Model, now: float) -> bool:
-    """Return whether the change log's follower has yet to read the users of a closed cluster.
+    """Return whether the change log's writer has yet to read etcd's users in a closed cluster.
 
     The alarm does not block changes to users, so they are read again after a repeated `close` or a
     failover.  If they cannot be read, the closing mark stays.
@@ -151,8 +150,11 @@ def users_check_pending(model: Model, now: float) -> bool:
         or not model.settings.change_log_interval
     ):
         return False
-    if follower.read_closed_at == closure.revision or follower.read_failure or follower.missed:
+    already_read = follower.read_closed_at == closure.revision
+    cannot_read = follower.read_failure or follower.missed
+    if already_read or cannot_read:
         return False
+    # Wait only if there is a member to read from, or if the probes may still find one.
     return follower.situation.member is not None or health_unknown(model, assess(model, now), now)
 
 
@@ -163,14 +165,16 @@ def _own_closing_alarm(model: Model) -> Alarm:
 def _quorum_answers(model: Model, now: float) -> list[MemberHealth]:
     """Return the last probe results of the serving quorum, or an empty list without a quorum."""
     state = assess(model, now)
-    answers = (model.member_view(name).latest for name in state.agreeing if state.serving)
+    if not state.serving:
+        return []
+    answers = (model.member_view(name).latest for name in state.agreeing)
     return [answer for answer in answers if answer is not None]
 
 
 def _member_to_ask(model: Model, now: float) -> Member | None:
     """Return the member through which to raise or disarm the closing alarm.
 
-    Prefer the leader, because the change log's follower watches it.  Return None if the cluster
+    Prefer the leader, because the change log is read from it.  Return None if the cluster
     does not serve, or if such a request is in progress.
     """
     state = assess(model, now)
@@ -204,8 +208,8 @@ def handle_writes_stopped(context: Context) -> Context:
 def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
     """Handle the outcome of raising or disarming the closing alarm.
 
-    If etcd denies the request to raise it, closing is abandoned, because a later retry would stop
-    writes unexpectedly.
+    If etcd denies the request to raise it, closing is abandoned.  Otherwise a retry could succeed
+    much later, once the credentials are fixed, and stop writes unexpectedly.
     """
     model, event = context.model, context.event
     closure = model.record.closure
@@ -216,6 +220,7 @@ def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
         view = evolve(model.closing, failure=reason, disarm_answered=answered)
         return context.update(closing=view)
+    # The closing alarm is of the kind CORRUPT.
     alarm_raised = any(alarm.kind == CORRUPT for alarm in assess(model, context.now).alarms)
     if denied and stage is ClosureStage.STOPPING and not alarm_raised:
         context = context.update(closing=evolve(model.closing, refusal=reason))

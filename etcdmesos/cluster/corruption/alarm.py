@@ -43,16 +43,20 @@ def plan_corrupt_alarm(context: Context) -> Context:
     alarms = _corrupt_alarms(model, now)
     corrupt_removed = model.record.corrupt_removed
     context = _track_alarms_and_voters(context, alarms)
-    if not (alarms or corrupt_removed) or any(member.corrupt for member in model.record.members):
+    if not alarms and not corrupt_removed:
         return context
+    if any(member.corrupt for member in model.record.members):
+        return context  # wait for its removal
     if not all_voters_agree(context.model):
         return _request_current_comparison(context)
     if not corrupt_removed:
+        # The hashes show no difference, so the only evidence left is whom the alarms name.
         return _mark_accused_members(context, alarms)
     if alarms:
         via_member = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
         return gate.disarm(context, alarms[0], via_member, DISARM_RETRY_SECONDS)
-    return context.update_record(corrupt_removed="") if assess(model, now).healthy else context
+    repair_finished = assess(model, now).healthy
+    return context.update_record(corrupt_removed="") if repair_finished else context
 
 
 def _corrupt_alarms(model: Model, now: float) -> tuple[Alarm, ...]:
@@ -67,12 +71,11 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
     Only a comparison that began after that time counts.
     """
     model, view = context.model, context.model.comparison
-    if not (alarms or model.record.corrupt_removed):
-        return (
-            context.update(comparison=evolve(view, repair_state=None))
-            if view.repair_state
-            else context
-        )
+    repair_in_progress = alarms or model.record.corrupt_removed
+    if not repair_in_progress:
+        if view.repair_state is None:
+            return context
+        return context.update(comparison=evolve(view, repair_state=None))
     alarms_and_voters = (
         alarms,
         tuple(member.name for member in comparable_voters(model, context.now)),
@@ -114,5 +117,5 @@ def corrupt_alarm_next_step(model: Model) -> Reason:
     if model.comparison.no_majority:
         return Reason(Code.ALARM_NEEDS_OPERATOR)
     if all_voters_agree(model):
-        return Reason(Code.ALARM_UNCONFIRMED)
+        return Reason(Code.ALARM_UNCONFIRMED)  # the hashes show no corrupt member
     return Reason(Code.COMPARING_MEMBERS, said=model.comparison.failure)

@@ -55,11 +55,13 @@ def plan_comparison(context: Context) -> Context:
         return context
     # The member that is furthest behind goes first, so that all others have its revision.
     members.sort(key=lambda member: revision_of(model, member))
+    # `copy_seconds` grows with the database, so convert it from the copy rate to the hash rate.
+    hashing_seconds = copy_seconds(model) * COPY_BYTES_PER_SECOND / HASHED_BYTES_PER_SECOND
     command = HashMembers(
         cluster_id=model.record.cluster_id,
         members=tuple(HashData(member=member.name, **member.connection_args) for member in members),
         seconds=HASH_TIMEOUT_SECONDS + copy_seconds(model),
-        stall=STALL_SECONDS + copy_seconds(model) * COPY_BYTES_PER_SECOND / HASHED_BYTES_PER_SECOND,
+        stall=STALL_SECONDS + hashing_seconds,
     )
     started = evolve(
         view, started_at=context.now, due_at=context.now + model.settings.compare_interval
@@ -97,17 +99,19 @@ def handle_members_hashed(context: Context) -> Context:
             context, failures or "the history was compacted in the meantime"
         )
     previous = model.comparison
-    if previous.cluster_id != event.cluster_id:
+    if previous.cluster_id != event.cluster_id:  # results from before a reseed no longer count
         previous = evolve(previous, last_result=Comparison(), verified={})
     for name in sorted(previous.last_result.disputed - previous.confirmed - voter_names):
         # This member differed, but left the cluster before a second comparison could confirm it.
+        # It may have been corrupt, so the change log that was read from it cannot be trusted.
         context = suspect_log_from(context, name)
     verified = {name: at for name, at in previous.verified.items() if name in voter_names}
     verified |= {
         name: (result.hashes[name].revision, previous.started_at) for name in result.agreeing
     }
     confirmed = result.differing & previous.last_result.differing
-    undecided = result.split or bool(result.differing - confirmed)
+    differ_for_first_time = result.differing - confirmed
+    undecided = result.split or bool(differ_for_first_time)
     view = evolve(
         previous,
         last_result=result,
@@ -127,7 +131,10 @@ def _count_omissions(model: Model, event: MembersHashed, result: Comparison) -> 
     view = model.comparison
     omitted = {}
     judged = result.agreeing.union(*result.conflicts)
-    for name in (m.name for m in voters(model.record) if not (m.corrupt or m.name in judged)):
+    for member in voters(model.record):
+        name = member.name
+        if member.corrupt or name in judged:
+            continue
         reason = event.failures.get(name, "it was not serving")
         if name in event.hashes:
             reason = "its hash covers other revisions"
@@ -157,11 +164,9 @@ def _finish_comparison(context: Context, view: ComparisonView, *, repeat: bool) 
     due_at = view.due_at
     if repeat:
         awaits_confirmation = view.last_result.differing and not view.failure
-        delay = exponential_backoff(
-            RETRY_SECONDS,
-            context.model.settings.compare_interval,
-            1 if awaits_confirmation else repeats,
-        )
+        attempt = 1 if awaits_confirmation else repeats
+        max_delay = context.model.settings.compare_interval
+        delay = exponential_backoff(RETRY_SECONDS, max_delay, attempt)
         due_at = min(due_at, context.now + delay)
     finished = evolve(
         view, last_attempt_at=view.started_at, inconclusive_count=repeats, due_at=due_at
@@ -210,23 +215,28 @@ def members_disagree(model: Model) -> bool:
     two would outvote an intact member.
     """
     return any(
-        all(map(model.record.member, pair)) for pair in model.comparison.last_result.conflicts
+        all(model.record.member(name) is not None for name in pair)
+        for pair in model.comparison.last_result.conflicts
     )
 
 
 def compare_before_adding(context: Context) -> tuple[Context, bool]:
     """Request a comparison if none is recent, and return whether a new member must wait for it.
 
-    A recent comparison counts even if it failed.
+    A new member copies the leader's data, so corruption must be found first.  A recent comparison
+    counts even if it failed.
     """
     model = context.model
     member_count = len(comparable_voters(model, context.now))
     if not model.settings.compare_interval or member_count < 2:
         return context, False
     max_duration = (member_count + 1) * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
-    since = max(model.phase_since, context.now - max_duration)
-    must_wait = model.comparison.last_attempt_at < since
-    return request_comparison(context, since) if must_wait else context, must_wait
+    # A comparison is recent if it began in this phase, and no longer ago than one can take.
+    recent_since = max(model.phase_since, context.now - max_duration)
+    must_wait = model.comparison.last_attempt_at < recent_since
+    if must_wait:
+        context = request_comparison(context, recent_since)
+    return context, must_wait
 
 
 def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | None:

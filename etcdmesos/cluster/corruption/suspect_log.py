@@ -24,14 +24,14 @@ from etcdmesos.cluster.state.model import Context, Model
 
 
 def suspect_log_from(context: Context, member: str) -> Context:
-    """Save the change log since `member` last agreed with a majority as suspect.
+    """Save that the change log may be wrong since `member` last agreed with a majority.
 
     If that point is not known, start from the newest backup with an agreed hash, or else from the
-    oldest backup.  Nothing is saved if the follower has not read from the member since then.
+    oldest backup.  Nothing is saved if none of the log since then was read from that member.
     """
     model = context.model
     cluster_id = model.record.cluster_id
-    suspect = SuspectLog(cluster_id=cluster_id, after=0, since=0.0)
+    suspect = SuspectLog(cluster_id=cluster_id, after=0, since=0.0)  # the whole log
     if model.comparison.cluster_id == cluster_id and member in model.comparison.verified:
         revision, agreed_at = model.comparison.verified[member]
         suspect = evolve(suspect, after=revision, since=model.unix_time(agreed_at))
@@ -44,19 +44,22 @@ def suspect_log_from(context: Context, member: str) -> Context:
 
 
 def suspect_log_after(context: Context, backup: str) -> Context:
-    """Save the whole change log that follows `backup` as suspect."""
+    """Save that the whole change log after `backup` may be wrong, so that restores skip it."""
     manifest = installation(context.model).by_name.get(backup)
     return context if manifest is None else _save_suspect_log(context, _log_after(manifest))
 
 
 def _log_after(backup: Manifest) -> SuspectLog:
-    """Return the range of the change log that follows `backup`, or its agreed hash if it has
-    one."""
-    revision = (backup.data_hash or backup).revision
+    """Return the range of the change log that follows `backup`.
+
+    If a majority agreed on a hash just before the backup, the range starts at that hash's revision.
+    """
+    revision = backup.data_hash.revision if backup.data_hash else backup.revision
     return SuspectLog(cluster_id=backup.cluster_id, after=revision, since=backup.taken_at)
 
 
 def _save_suspect_log(context: Context, suspect: SuspectLog) -> Context:
+    """Add a range of the change log that may be wrong to the record, if the change log is on."""
     saved = context.model.record.suspect_logs
     if not context.model.settings.change_log_interval or suspect in saved:
         return context
@@ -64,16 +67,21 @@ def _save_suspect_log(context: Context, suspect: SuspectLog) -> Context:
 
 
 def plan_marking_suspect_log(context: Context) -> Context:
-    """Mark the suspect segments at the backup target, once the follower cannot store any more."""
-    model, follower = context.model, context.model.follower
-    if (
-        not (model.record.suspect_logs and model.may_change_record)
-        or model.backups.catalogue is None
-    ):
+    """Mark the log segments that may come from a corrupt member as suspect at the backup target.
+
+    This waits until the change log's writer has dropped such revisions from memory.  Otherwise it
+    could store another wrong segment after the others have been marked.
+    """
+    model = context.model
+    follower = model.follower
+    if not model.record.suspect_logs or not model.may_change_record:
+        return context
+    if model.backups.catalogue is None:
         return context
     suspect = model.record.suspect_logs[0]
-    may_store = follower.cluster_id == suspect.cluster_id and suspect not in follower.discarded
-    if (may_store and follower.phase != "waiting") or model.under_way(MarkSuspectLog):
+    follows_that_cluster = follower.cluster_id == suspect.cluster_id and follower.phase != "waiting"
+    may_store_more = follows_that_cluster and suspect not in follower.discarded
+    if may_store_more or model.under_way(MarkSuspectLog):
         return context
     return context.ask(MarkSuspectLog(suspect=suspect, backups=_affected_backups(model, suspect)))
 
@@ -84,12 +92,16 @@ def _affected_backups(model: Model, suspect: SuspectLog) -> tuple[str, ...]:
     They include the last two backups from before the suspect range, because segments go to the
     previous backup's folder until a new backup is complete.
     """
-    backups = [
-        m for m in installation(model).backups_of_cluster(suspect.cluster_id) if not m.survivor
+    newest_first = installation(model).backups_of_cluster(suspect.cluster_id)
+    # A backup that was taken without quorum has no log folder.
+    with_logs = [backup for backup in newest_first if not backup.survivor]
+    before_range = [
+        backup.name
+        for backup in with_logs
+        if backup.revision <= suspect.after and backup.taken_at <= suspect.since
     ]
-    older = [m.name for m in backups if m.revision <= suspect.after and m.taken_at <= suspect.since]
-    unaffected = set(older[2:])
-    return tuple(m.name for m in reversed(backups) if m.name not in unaffected)
+    unaffected = set(before_range[2:])
+    return tuple(backup.name for backup in reversed(with_logs) if backup.name not in unaffected)
 
 
 def handle_mark_suspect_log_outcome(context: Context, command: Command) -> Context:
@@ -98,6 +110,7 @@ def handle_mark_suspect_log_outcome(context: Context, command: Command) -> Conte
     if not (isinstance(context.event, CommandDone) and context.model.may_change_record):
         return context
     model, saved = context.model, context.model.record.suspect_logs
+    # The marks have changed these backups' log folders, so earlier listings are out of date.
     context = context.update(
         follower=model.follower.without_older_logs(set(command.backups)),
         checks=evolve(model.checks, outdated=True),

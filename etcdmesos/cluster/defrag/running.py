@@ -36,7 +36,10 @@ EARLY_RUN_DELAY_SECONDS = 10.0
 
 
 def start_full_defrag(context: Context) -> Context:
-    """Start a full run.  The caller must have checked that the gate permits a defragmentation."""
+    """Start a run that compacts the history, defragments every voter, and disarms NOSPACE.
+
+    The caller must have checked that the safety gate permits a defragmentation.
+    """
     model, now = context.model, context.now
     run = DefragRun(
         began=now,
@@ -57,14 +60,15 @@ def revision_applied_by_all(model: Model) -> int:
 
 
 def plan_defrag(context: Context) -> Context:
-    """Take the next step of a run, if all voters have answered a probe since the last step."""
+    """Take the next step of a defragmentation, once all voters have answered a probe again."""
     context = _start_automatically(context)
     model, run = context.model, context.model.defrag
     if run is None or not run.in_progress or model.under_way(Defragment, DisarmAlarm):
         return context
     state = assess(model, context.now)
     if run.early and _has_nospace_alarm(state):
-        return _finish_successfully(context, run)  # the alarm needs a full run
+        # An early run only reclaims free pages.  End it, so that a full run can clear the alarm.
+        return _finish_successfully(context, run)
     if (blocker := gate.blocker(model, DefragmentMember(), context.now)) is not None:
         deadline = run.last_step_at + model.settings.defrag_patience
         if context.now >= deadline:
@@ -81,24 +85,26 @@ def plan_defrag(context: Context) -> Context:
 def _start_automatically(context: Context) -> Context:
     """Start a full run if NOSPACE is raised, or else an early run if one is needed.
 
-    Nothing starts if automatic defragmentation is off, or a run is in progress.
+    A full run also compacts the history.  An early run only reclaims free pages, before the quota
+    is reached.  Nothing starts if automatic defragmentation is off, or a run is in progress.
     """
     model, run = context.model, context.model.defrag
     if not model.settings.auto_defrag or (run is not None and run.in_progress):
         return context
     if not _has_nospace_alarm(assess(model, context.now)):
         return _start_early_run(context)
-    if run is not None and not run.early and context.now < run.began + AUTO_RUN_INTERVAL_SECONDS:
-        return context.wake_by(run.began + AUTO_RUN_INTERVAL_SECONDS)
-    return (
-        start_full_defrag(context)
-        if gate.allows(model, DefragmentMember(), context.now)
-        else context
-    )
+    if run is not None and not run.early:
+        # Repeating a full run right away would free nothing.
+        next_full_run_at = run.began + AUTO_RUN_INTERVAL_SECONDS
+        if context.now < next_full_run_at:
+            return context.wake_by(next_full_run_at)
+    if not gate.allows(model, DefragmentMember(), context.now):
+        return context
+    return start_full_defrag(context)
 
 
 def _start_early_run(context: Context) -> Context:
-    """Start an early run if a database is nearly full, and has enough free pages to reclaim."""
+    """Start to defragment before NOSPACE, if a nearly full database has enough free pages."""
     model, now = context.model, context.now
     last_run = model.defrag
     if last_run is not None and now < last_run.began + EARLY_RUN_INTERVAL_SECONDS:
@@ -109,9 +115,10 @@ def _start_early_run(context: Context) -> Context:
     members = tuple(member.name for member in voters(model.record))
     run = DefragRun(
         began=now,
-        revision=0,
+        revision=0,  # compact nothing, so that clients keep their history
         early=True,
         remaining=members,
+        # Delay the first step, because members finish a compaction at different times.
         last_step_at=now + EARLY_RUN_DELAY_SECONDS,
     )
     return context.update(defrag=run)
@@ -123,9 +130,8 @@ def _plan_early_step(context: Context, run: DefragRun, state: Assessment) -> Con
         space.member for space in database_usages(context.model, context.now) if space.worth_freeing
     }
     run = evolve(run, remaining=tuple(name for name in run.remaining if name in worthwhile))
-    return _defragment_next_member(context.update(defrag=run), run, state) or _finish_successfully(
-        context, run
-    )
+    next_step = _defragment_next_member(context.update(defrag=run), run, state)
+    return next_step or _finish_successfully(context, run)
 
 
 def _has_nospace_alarm(state: Assessment) -> bool:
@@ -142,7 +148,8 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     # to be sent, and the member would answer no client in the meantime.
     backup = context.model.backups.run
     backup_source = backup.member if backup and backup.stage is not BackupStage.COUNTING else ""
-    member = next((m for m in followers or remaining if m.name != backup_source), None)
+    candidates = followers or remaining
+    member = next((m for m in candidates if m.name != backup_source), None)
     if member is None:
         return context
     return gate.defragment(context, member, run.revision)
@@ -219,7 +226,7 @@ def current_defrag_step(model: Model) -> Reason | None:
     remaining = tuple(name for name in run.remaining if name != current_member)
     if not current_member:
         return Reason(Code.WAITING_TO_DEFRAGMENT, members=remaining)
-    if current_member not in run.remaining:
+    if current_member not in run.remaining:  # it is defragmented, so the command is the disarm
         return Reason(Code.DISARMING_ALARM, alarm=NOSPACE)
     return Reason(Code.DEFRAGMENTING, member=current_member, members=remaining)
 
