@@ -154,29 +154,29 @@ transitions:
   - {trigger: stop_asked, source: '*', before: exit_scheduler, why: the cluster keeps running without this scheduler}
 
   # Operator requests, and the phases that accept them.
-  - {trigger: uninstall_asked, source: '*', before: take_uninstall, why: a cluster can be uninstalled at any time}
-  - {trigger: forget_asked, source: '*', before: take_forget, why: Mesos can remove the framework in any phase}
-  - {trigger: declare_dead_asked, source: '*', before: take_declare_dead, why: unreachable members can block any phase}
-  - {trigger: acknowledge_asked, source: '*', before: take_acknowledge, why: it changes no member}
-  - {trigger: release_asked, source: '*', before: take_release, why: a restore or a new member may need the resources that the data occupies}
-  - {trigger: cancel_restore_asked, source: '*', before: take_cancel_restore, why: the lost members may have returned with their data}
-  - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: the operation in progress finishes first}
-  - {trigger: resume_asked, source: '*', before: take_resume, why: the record can contain a pause in any phase}
-  - {trigger: restore_keys_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_restore_keys, why: the client writes the keys after a backup is taken}
-  - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_backup_asked, why: the backup starts as soon as a member can provide a snapshot}
-  - {trigger: close_asked, source: [healthy, degraded, reconfiguring, closed], before: take_close, why: a quorum can confirm the final revision}
-  - {trigger: reopen_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, closed, lost], before: take_reopen, why: a move can be cancelled at any stage}
-  - {trigger: replace_asked, source: [healthy, degraded, reconfiguring], before: take_replace, why: the replacement is added before the member is removed}
-  - {trigger: restart_asked, source: [healthy, degraded, reconfiguring], before: take_restart, why: the other members keep serving during the restart}
-  - {trigger: resize_asked, source: [healthy, degraded, reconfiguring], before: take_resize, why: members are added or removed one at a time}
-  - {trigger: rollout_asked, source: [healthy, degraded, reconfiguring], before: take_rollout, why: members are updated one at a time}
-  - {trigger: move_leader_asked, source: [healthy, degraded, reconfiguring], before: take_move_leader, why: a follower is available to become the leader}
-  - {trigger: move_in_asked, source: [healthy, degraded, reconfiguring], before: take_move_in, why: members are replaced one at a time}
-  - {trigger: move_out_asked, source: [healthy, degraded, reconfiguring], before: take_move_out, why: members are replaced one at a time}
-  - {trigger: defrag_asked, source: [healthy, degraded, reconfiguring], before: take_defrag, why: "members are defragmented one at a time, because each stops responding until it is done"}
-  - {trigger: reseed_asked, source: [healthy, degraded, reconfiguring, reseeding], before: take_reseed, why: a surviving member may still have the data after quorum is lost}
-  - {trigger: restore_asked, source: [bootstrapping, lost], before: take_restore_asked, why: no running member could have newer data than the backup}
-  - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: rollback_requested, before: take_rollback_asked, why: the scheduler takes an undo backup first}
+  - {trigger: uninstall_asked, source: '*', before: handle_uninstall, why: a cluster can be uninstalled at any time}
+  - {trigger: forget_asked, source: '*', before: handle_forget, why: Mesos can remove the framework in any phase}
+  - {trigger: declare_dead_asked, source: '*', before: handle_declare_dead, why: unreachable members can block any phase}
+  - {trigger: acknowledge_asked, source: '*', before: handle_acknowledge, why: it changes no member}
+  - {trigger: release_asked, source: '*', before: handle_release, why: a restore or a new member may need the resources that the data occupies}
+  - {trigger: cancel_restore_asked, source: '*', before: handle_cancel_restore, why: the lost members may have returned with their data}
+  - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: handle_pause, why: the operation in progress finishes first}
+  - {trigger: resume_asked, source: '*', before: handle_resume, why: the record can contain a pause in any phase}
+  - {trigger: restore_keys_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_restore_keys, why: the client writes the keys after a backup is taken}
+  - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_backup_request, why: the backup starts as soon as a member can provide a snapshot}
+  - {trigger: close_asked, source: [healthy, degraded, reconfiguring, closed], before: handle_close, why: a quorum can confirm the final revision}
+  - {trigger: reopen_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, closed, lost], before: handle_reopen, why: a move can be cancelled at any stage}
+  - {trigger: replace_asked, source: [healthy, degraded, reconfiguring], before: handle_replace, why: the replacement is added before the member is removed}
+  - {trigger: restart_asked, source: [healthy, degraded, reconfiguring], before: handle_restart, why: the other members keep serving during the restart}
+  - {trigger: resize_asked, source: [healthy, degraded, reconfiguring], before: handle_resize, why: members are added or removed one at a time}
+  - {trigger: rollout_asked, source: [healthy, degraded, reconfiguring], before: handle_rollout, why: members are updated one at a time}
+  - {trigger: move_leader_asked, source: [healthy, degraded, reconfiguring], before: handle_move_leader, why: a follower is available to become the leader}
+  - {trigger: move_in_asked, source: [healthy, degraded, reconfiguring], before: handle_move_in, why: members are replaced one at a time}
+  - {trigger: move_out_asked, source: [healthy, degraded, reconfiguring], before: handle_move_out, why: members are replaced one at a time}
+  - {trigger: defrag_asked, source: [healthy, degraded, reconfiguring], before: handle_defrag, why: "members are defragmented one at a time, because each stops responding until it is done"}
+  - {trigger: reseed_asked, source: [healthy, degraded, reconfiguring, reseeding], before: handle_reseed, why: a surviving member may still have the data after quorum is lost}
+  - {trigger: restore_asked, source: [bootstrapping, lost], before: handle_restore, why: no running member could have newer data than the backup}
+  - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: rollback_requested, before: handle_rollback, why: the scheduler takes an undo backup first}
 
   # Rejected requests.  `refuse` sends the `why` text to the operator, after the name of the phase.
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, defrag_asked, reseed_asked, restore_asked], source: closed, before: refuse, why: "changes are blocked: run etcd-mesos-ctl reopen to allow writes and repairs again"}

@@ -133,9 +133,9 @@ automatic:
   - {source: held, dest: seeding, conditions: seed_requested, why: the new cluster starts from this member}
   - {source: measuring, dest: held, conditions: snapshot_work_finished, why: "the temporary copy is deleted, and its snapshot is kept"}
   - {source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: agent_lost, before: stop_without_agent, why: the agent will not let this executor reconnect}
-  - {source: stopping, dest: ended, conditions: [etcd_gone, nothing_to_report], why: there is no task to report on}
-  - {source: stopping, dest: reporting, conditions: etcd_gone, why: etcd's exit status is now known}
-  - {source: reporting, dest: ended, conditions: final_update_settled, why: the agent has the task's final status}
+  - {source: stopping, dest: ended, conditions: [etcd_stopped_and_data_idle, nothing_to_report], why: there is no task to report on}
+  - {source: stopping, dest: reporting, conditions: etcd_stopped_and_data_idle, why: etcd's exit status is now known}
+  - {source: reporting, dest: ended, conditions: final_update_acknowledged_or_timed_out, why: the agent has the task's final status}
 
 reconcile:
   # The actions that may send commands to the agent and to etcd in each phase.
@@ -149,7 +149,7 @@ reconcile:
   - {source: held, actions: [plan_certificate, plan_removal, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: wait for the scheduler's next command}
   - {source: measuring, actions: [plan_certificate, plan_snapshot_work, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: work on one copy at a time}
   - {source: seeding, actions: [plan_certificate, plan_restore, plan_status_update, plan_backup, plan_reseed_report, plan_backup_report, plan_copy_report, keep_subscribed, send_due_update], why: restore the chosen snapshot}
-  - {source: stopping, actions: [plan_backup, plan_cancel, plan_stop, plan_copy_report, keep_subscribed, send_due_update], why: "stop etcd gracefully, and kill it if it does not exit"}
+  - {source: stopping, actions: [plan_backup, cancel_data_operation, plan_stop, plan_copy_report, keep_subscribed, send_due_update], why: "stop etcd gracefully, and kill it if it does not exit"}
   - {source: reporting, actions: [plan_final_update, plan_copy_report, keep_subscribed, send_due_update], why: resend the final status update until it is acknowledged}
   - {source: ended, actions: exit_executor, why: nothing is left to do}
 

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
-from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker, reads_copies
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, new_cluster_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -39,7 +39,7 @@ def plan_connections(context: Context) -> Context:
     removal_in_progress = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
     if removal_in_progress or store.unreadable:
         return context
-    if store.rebuilding and not reads_copies(context.model.record):
+    if store.rebuilding and not is_half_rebuilt(context.model.record):
         return context  # The rebuild has no record yet, so there is no framework to subscribe as.
     if not context.model.may_change_record:
         if context.now < store.next_load_at:

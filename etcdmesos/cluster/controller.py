@@ -51,7 +51,7 @@ from etcdmesos.cluster.observe import copies, election, etcd, mesos, reports, st
 from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended
-from etcdmesos.cluster.queries.missing_data import is_looking
+from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.own_data import members_awaited
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -148,7 +148,9 @@ def all_members_lost(context: Context) -> bool:
     searching = []
     if model.phase == "lost":
         searching = [
-            m.name for m in model.record.members if is_looking(model, m) and len(m.tasks) == 1
+            m.name
+            for m in model.record.members
+            if is_searching_for_data(model, m) and len(m.tasks) == 1
         ]
     if not model.record.served or not all_ended(model, searching):
         return False

@@ -11,7 +11,11 @@ from collections.abc import Callable, Collection, Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.missing_data import FIRST_PAUSE_SECONDS, VALID_SECONDS, look_of
+from etcdmesos.cluster.queries.missing_data import (
+    FIRST_PAUSE_SECONDS,
+    VALID_SECONDS,
+    data_search_of,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Context, DataSearch, Model, without
 from etcdmesos.cluster.state.record import Member
@@ -30,11 +34,13 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     """
     model = context.model
     now = context.now
-    missing_since = look_of(model, member).since if member.data_gone else now
+    missing_since = data_search_of(model, member).since if member.data_gone else now
     still_member = model.record.member(member.name) is not None
     max_pause = model.settings.retry_most if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
     pause = max(FIRST_PAUSE_SECONDS, min((now - missing_since) / 4, max_pause))
-    looks = {other.name: look_of(model, other) for other in _members_with_missing_data(model)}
+    looks = {
+        other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
+    }
     if still_member and (restart := model.restarts.get(member.name)) is not None:
         # A "not found" result is valid only for VALID_SECONDS.  Renew the other members' results if
         # they were still valid when this search began.  Otherwise, on slow agents, the first result
@@ -91,7 +97,7 @@ def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -
     looks = dict(model.data_searches)
     for member in _members_with_missing_data(model):
         if member.name in names:
-            look = look_of(model, member)
+            look = data_search_of(model, member)
             looks[member.name] = DataSearch(since=look.since, due_at=min(look.due_at, due_by))
     if looks == model.data_searches:
         return context

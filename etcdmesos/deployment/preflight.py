@@ -35,7 +35,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     is_new,
     namesake_blocker,
 )
-from etcdmesos.cluster.queries.protections import weakened
+from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
@@ -279,7 +279,7 @@ class _Preflight:
             backups=self._backups,
         )
         model = self._model(setup.settings(placement_settings(config).artifacts))
-        if reason := weakened(model):
+        if reason := weaker_protections_warning(model):
             log.warning(reason)
         if not is_new(model.record):
             return f"{config.cluster_name} exists, and this scheduler would use its record"

@@ -80,7 +80,7 @@ def keep_subscribed(context: Context) -> Context:
     if context.now < link.retry_at:
         return context.wake_by(link.retry_at)
     task = model.task
-    accepted_updates = tuple(update for update in model.updates if update.taken_at is not None)
+    accepted_updates = tuple(update for update in model.updates if update.accepted_at is not None)
     unacknowledged_tasks = (task.info,) if task is not None and not task.acknowledged else ()
     return context.ask(Subscribe(tasks=unacknowledged_tasks, updates=accepted_updates))
 
@@ -98,7 +98,7 @@ def plan_status_update(context: Context) -> Context:
     to TASK_STARTING.  That informs schedulers and operators without a connection to the member.
     """
     model = context.model
-    has_ever_served = model.served
+    has_ever_served = model.has_ever_served
     state = RUNNING if has_ever_served else STARTING
     healthy = _health_to_report(context)
     if healthy and model.etcd.not_serving_since is not None:
@@ -125,7 +125,7 @@ def _health_to_report(context: Context) -> bool | None:
     etcd = model.etcd
     if model.record.held is not None or model.outage is not None:
         return False
-    if not model.served:
+    if not model.has_ever_served:
         # etcd has never served.  It counts as unhealthy only once it has crashed.
         return None if model.crashes.count == 0 else False
     if etcd.process is not Process.ALIVE:
@@ -181,8 +181,8 @@ def send_due_update(context: Context) -> Context:
     if not model.link.subscribed or model.under_way(SendUpdate):
         return context
     for update in model.updates:
-        accepted_at = update.taken_at  # the agent has accepted it, but not acknowledged it yet
-        due_at = update.again_at if accepted_at is None else accepted_at + UPDATE_RESEND_SECONDS
+        accepted_at = update.accepted_at  # the agent has accepted it, but not acknowledged it yet
+        due_at = update.retry_at if accepted_at is None else accepted_at + UPDATE_RESEND_SECONDS
         if context.now >= due_at:
             return context.ask(SendUpdate(update=update))
         context = context.wake_by(due_at)
@@ -215,11 +215,11 @@ def queue_update(
         message=status.message,
         reason=status.reason,
         healthy=healthy,
-        data=_member_facts_json(model, data_is_gone=status.for_good),
+        data=_member_facts_json(model, data_is_gone=status.data_is_gone),
         last=last,
     )
     # Retry earlier updates now, so that the new one does not wait behind one that just failed.
-    updates = (*(evolve(earlier, again_at=0.0) for earlier in model.updates), update)
+    updates = (*(evolve(earlier, retry_at=0.0) for earlier in model.updates), update)
     return context.update(updates=updates, update_count=number)
 
 
@@ -239,7 +239,7 @@ def _is_loading(model: Model) -> bool:
     """Return whether an etcd that has served before is restarting and has not responded yet."""
     stays_down = model.record.held or model.final_status or model.outage
     has_responded = model.etcd.health is not None
-    return model.served and not has_responded and not stays_down
+    return model.has_ever_served and not has_responded and not stays_down
 
 
 def _down_cause(model: Model) -> str:

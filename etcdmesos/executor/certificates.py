@@ -38,7 +38,7 @@ MAX_RETRY_SECONDS = 60.0
 
 def uses_tls(model: Model) -> bool:
     """Return whether the member uses TLS, and therefore needs a certificate."""
-    return model.spec is not None and model.spec.secure
+    return model.spec is not None and model.spec.needs_certificate
 
 
 def lacks_certificate(model: Model) -> bool:

@@ -122,7 +122,7 @@ def restart_due(context: Context) -> bool:
     return context.now >= context.model.crashes.restart_at
 
 
-def etcd_gone(context: Context) -> bool:
+def etcd_stopped_and_data_idle(context: Context) -> bool:
     """Return whether no etcd process exists, and no operation is working on the data."""
     model = context.model
     return model.etcd.process is Process.NONE and not model.under_way(*DATA_OPERATIONS)
@@ -158,7 +158,7 @@ def hold_complete(context: Context) -> bool:
     is_held = model.record.held is not None
     must_undo_seed = model.reseed.undo
     log_was_read = model.reseed.log_end is not None
-    return is_held and etcd_gone(context) and not must_undo_seed and log_was_read
+    return is_held and etcd_stopped_and_data_idle(context) and not must_undo_seed and log_was_read
 
 
 def snapshot_work_requested(context: Context) -> bool:
@@ -200,7 +200,7 @@ def agent_lost(context: Context) -> bool:
     return subscription_timed_out(context.model, context.now)
 
 
-def final_update_settled(context: Context) -> bool:
+def final_update_acknowledged_or_timed_out(context: Context) -> bool:
     """Return whether the final update was acknowledged, or the executor has stopped waiting."""
     model = context.model
     if subscription_timed_out(model, context.now):

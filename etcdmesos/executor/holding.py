@@ -101,7 +101,7 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
     failed_seed_path = command.failed
     stale_paths = {command.aside, failed_seed_path, *command.remove}
     kept = [path for path in reseed.kept if path not in stale_paths]
-    if reseed.seed_ran:
+    if reseed.etcd_ran_on_seed:
         kept.append(failed_seed_path)
     if reseed.original is not None:
         context = context.update(
@@ -112,7 +112,7 @@ def handle_seed_undone(context: Context, command: PutBack) -> Context:
         ).with_reseed(snapshot=reseed.original.snapshot)
     return (
         context.with_record(seeded=NOT_SEEDED)
-        .with_reseed(original=None, undo=False, seed_ran=False, kept=tuple(kept))
+        .with_reseed(original=None, undo=False, etcd_ran_on_seed=False, kept=tuple(kept))
         .update(log_message="moved the member's original data back")
     )
 
@@ -168,7 +168,7 @@ def plan_hold(context: Context) -> Context:
     return context
 
 
-def plan_cancel(context: Context) -> Context:
+def cancel_data_operation(context: Context) -> Context:
     """Cancel the operation on the stopped member's data, if one is in progress and can stop."""
     if not context.model.under_way(*DATA_OPERATIONS):
         return context

@@ -151,9 +151,9 @@ class Update:
     """What the scheduler learns about the member, as a JSON object."""
     last: bool = False
     """Whether this is the terminal update of the executor's own task."""
-    taken_at: float | None = None
+    accepted_at: float | None = None
     """When the agent accepted the call.  That is not yet an acknowledgement."""
-    again_at: float = 0.0
+    retry_at: float = 0.0
     """When to retry after the update failed to reach the agent."""
 
 
@@ -164,7 +164,7 @@ class StatusContent:
     state: str
     message: str
     reason: str = ""
-    for_good: bool = False
+    data_is_gone: bool = False
     """Whether the member's data is gone, so that no other task can restart the member."""
 
 
@@ -256,7 +256,7 @@ class Reseed:
     """The Seed command that is requested or in progress."""
     accepted_seed_generation: int = 0
     """The generation of the last accepted Seed command, so that none is carried out twice."""
-    seed_ran: bool = False
+    etcd_ran_on_seed: bool = False
     """Whether etcd was started on the restored data."""
     original: OriginalMember | None = None
     """The member before it was seeded.  None while its own data is in place."""
@@ -327,7 +327,7 @@ class Model(Stateful):
     etcd: Etcd = field(factory=Etcd)
     cluster_id: str = ""
     member_id: str = ""
-    served: bool = False
+    has_ever_served: bool = False
     """Whether etcd has ever served.  The task then stays TASK_RUNNING, as Mesos cannot go back."""
     served_at: float = 0.0
     """When etcd was last seen serving."""

@@ -83,9 +83,9 @@ def handle_subscribed(context: Context) -> Context:
         [update.uuid for update in command.updates] if isinstance(command, Subscribe) else []
     )
     updates = tuple(
-        evolve(update, taken_at=context.now)
+        evolve(update, accepted_at=context.now)
         if update.uuid in listed_uuids
-        else evolve(update, again_at=0.0)
+        else evolve(update, retry_at=0.0)
         for update in context.model.updates
     )
     return context.with_link(
@@ -205,7 +205,7 @@ def handle_etcd_started(context: Context) -> Context:
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
     runs_on_seed = context.model.record.seeded != NOT_SEEDED
-    return context.with_reseed(seed_ran=runs_on_seed).update(
+    return context.with_reseed(etcd_ran_on_seed=runs_on_seed).update(
         log_message=f"etcd is running as process {event.pid}"
     )
 
@@ -221,10 +221,10 @@ def mark_serving(context: Context) -> Context:
     """Record that etcd serves as a voter.  The first time, schedule the restore tool's download."""
     health = context.model.etcd.health
     leader = health.leader if health else ""
-    first_time = not context.model.served
+    first_time = not context.model.has_ever_served
     needs_tool = first_time and context.model.settings.tool is not None
     return context.update(
-        served=True,
+        has_ever_served=True,
         fetch_tool_at=context.now + TOOL_FETCH_DELAY if needs_tool else context.model.fetch_tool_at,
         log_message=f"serving as a voter; the leader is {leader}",
     )
@@ -380,9 +380,9 @@ def _handle_update_result(context: Context, uuid: str, *, accepted: bool) -> Con
         if update.uuid != uuid:
             updates.append(update)
         elif accepted:
-            updates.append(evolve(update, taken_at=context.now))
+            updates.append(evolve(update, accepted_at=context.now))
         else:
-            updates.append(evolve(update, again_at=context.now + UPDATE_RETRY_SECONDS))
+            updates.append(evolve(update, retry_at=context.now + UPDATE_RETRY_SECONDS))
     return context.update(updates=tuple(updates))
 
 

@@ -261,7 +261,7 @@ def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Contex
     if reseed.snapshot is None or snapshot_is_being_replaced or data_is_set_aside:
         return fail_command(context, ExtendSnapshot, "there is no snapshot to extend")
     newest_snapshot = reseed.extended or reseed.snapshot
-    if newest_snapshot.committed >= command.revision:
+    if newest_snapshot.committed_revision >= command.revision:
         return context  # the snapshot already has these revisions
     if reseed.extend is not None and reseed.extend.url == command.url:
         return context  # in progress
@@ -387,5 +387,5 @@ def _executor_state(model: Model) -> ExecutorState:
         return ExecutorState.HOLDING
     if model.record.seeded:
         # Once etcd has started on the restored data, the member is the seed, even if etcd crashes.
-        return ExecutorState.SEEDED if model.reseed.seed_ran else ExecutorState.SEEDING
+        return ExecutorState.SEEDED if model.reseed.etcd_ran_on_seed else ExecutorState.SEEDING
     return ExecutorState.UNHELD

@@ -261,7 +261,7 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
 
 def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, ...]:
     """Return the TLS options for this etcd `version`, or none if the member does not use TLS."""
-    if not spec.secure:
+    if not spec.needs_certificate:
         return ()
     return etcd_tls_options(
         certificate=CERTIFICATE,

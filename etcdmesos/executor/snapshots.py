@@ -24,8 +24,8 @@ from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExten
 from etcdmesos.executor.holding import (
     FOLDER,
     aside_path,
+    cancel_data_operation,
     discard_old_snapshots,
-    plan_cancel,
     reclaimable_space,
 )
 from etcdmesos.executor.model import Context, Crashes, LogEnd, OriginalMember, Process
@@ -149,10 +149,10 @@ def plan_snapshot_work(context: Context) -> Context:
     assert model.spec is not None
     operation = model.under_way(*DATA_OPERATIONS)
     if model.record.held is None and operation:
-        return plan_cancel(context)  # the hold has ended, and etcd waits to restart
+        return cancel_data_operation(context)  # the hold has ended, and etcd waits to restart
     if isinstance(operation, WriteExtended):
         still_wanted = operation.order == reseed.extend
-        return context if still_wanted else plan_cancel(context)
+        return context if still_wanted else cancel_data_operation(context)
     if reseed.extend is not None:
         return context if operation else _start_extension(context, reseed.extend)
     if reseed.fetch is not None:
@@ -225,7 +225,7 @@ def _plan_fetch(context: Context, command: FetchBackup) -> Context:
     operation = context.model.under_way(*DATA_OPERATIONS)
     if operation:
         same_download = isinstance(operation, FetchSnapshot) and operation.url == command.url
-        return context if same_download else plan_cancel(context)
+        return context if same_download else cancel_data_operation(context)
     return context.ask(
         FetchSnapshot(
             generation=generation,
@@ -291,7 +291,7 @@ def plan_restore(context: Context) -> Context:
     spec = model.spec
     if model.under_way(*DATA_OPERATIONS):
         seed_was_cancelled = reseed.seed is None
-        return plan_cancel(context) if seed_was_cancelled else context
+        return cancel_data_operation(context) if seed_was_cancelled else context
     seed = reseed.seed
     assert seed is not None
     assert spec is not None
@@ -313,7 +313,7 @@ def plan_restore(context: Context) -> Context:
     aside = aside_path(model, seed.generation)
     return (
         context.with_record(seeded=seed.generation)
-        .with_reseed(seed_ran=False, original=original, kept=(*reseed.kept, aside))
+        .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, aside))
         .ask(
             RestoreSeed(
                 generation=seed.generation,

@@ -156,7 +156,7 @@ def _fail_task(
     context: Context, message: str, reason: str = "", *, for_good: bool = False
 ) -> Context:
     """Set the final status to TASK_FAILED.  `for_good` means that the member's data is gone."""
-    status = StatusContent(state=FAILED, message=message, reason=reason, for_good=for_good)
+    status = StatusContent(state=FAILED, message=message, reason=reason, data_is_gone=for_good)
     return context.update(final_status=status, log_message=message)
 
 

@@ -88,7 +88,7 @@ class MemberSpec:
         return self.listens_on or self.host
 
     @property
-    def secure(self) -> bool:
+    def needs_certificate(self) -> bool:
         """Return whether the member needs a certificate."""
         also_accepts_tls_clients = self.certified  # although its URLs begin with http://
         return self.scheme == "https" or also_accepts_tls_clients
@@ -100,7 +100,7 @@ class MemberSpec:
     @property
     def client_url(self) -> str:
         """Return the URL at which the executor reaches its own etcd."""
-        scheme = "https" if self.secure else "http"
+        scheme = "https" if self.needs_certificate else "http"
         return f"{scheme}://{self.listen_host}:{self.client_port}"
 
     @property

@@ -441,7 +441,7 @@ class SavedSnapshot:
     """The log entries in the snapshot that are not known to be committed, if there are any."""
 
     @property
-    def committed(self) -> int:
+    def committed_revision(self) -> int:
         """Return the snapshot's newest revision that is known to be committed."""
         return committed_revision(self.revision, self.tail)
 

@@ -79,7 +79,7 @@ def _front_syncs_members(settings: Settings, running: RunningFront) -> bool:
     """
     configured_to_sync = settings.front.syncs_members and running.kind is settings.front.kind
     uses_listed_addresses = running.cluster.as_listed
-    return configured_to_sync and uses_listed_addresses and not running.omitted
+    return configured_to_sync and uses_listed_addresses and not running.omitted_member_ids
 
 
 def handle_cluster_not_found(
@@ -211,14 +211,14 @@ def _restart_reason(model: Model) -> str:
         return "the members have moved"
     if _front_syncs_members(settings, running) and not cluster.as_listed:
         return "a member advertises a client address that works only on its own machine"
-    used_members = cluster.without(running.omitted)
+    used_members = cluster.without(running.omitted_member_ids)
     if cluster.has_users and running.kind is not settings.front.kind_for(used_members):
         return f"authentication is now on, and {running.kind.value} would merge users' watches"
     # With `by_scheme`, the front connects to http:// URLs without TLS.  The model's value is reset
     # as soon as a member has an https:// URL.
     if running.by_scheme and not model.by_scheme:
         return "the members now use TLS"
-    failing_but_in_use = _members_to_omit(model, cluster) - running.omitted
+    failing_but_in_use = _members_to_omit(model, cluster) - running.omitted_member_ids
     if failing_but_in_use:
         names = ", ".join(voter.name for voter in cluster.voters if voter.id in failing_but_in_use)
         return f"{names} cannot serve clients"
@@ -266,7 +266,7 @@ def start_front(context: Context) -> Context:
     running = RunningFront(
         run=run,
         cluster=cluster,
-        omitted=omitted,
+        omitted_member_ids=omitted,
         kind=front.kind_for(used_members),
         by_scheme=model.by_scheme,
         since=now,

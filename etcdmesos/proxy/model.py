@@ -180,7 +180,7 @@ class RunningFront:
     """Whether the members' URLs decide if it uses TLS.  See `Front.arguments`."""
     failed_checks: int = 0
     """The number of health checks in a row that it failed while the cluster responded."""
-    omitted: frozenset[str] = frozenset()
+    omitted_member_ids: frozenset[str] = frozenset()
     """The IDs of the members that it does not use."""
 
 

@@ -284,7 +284,7 @@ class CoreHost(Generic[M, R]):
 
     def _load_ended(self, answer: R | StoreError | None) -> None:
         if self._alive:
-            self.post(self._core.loaded(answer))
+            self.post(self._core.handle_load_result(answer))
             self._unblock()
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
@@ -298,7 +298,7 @@ class CoreHost(Generic[M, R]):
 
     def _erase_ended(self, command: Command, answer: str | StoreError | None) -> None:
         if self._alive:
-            self._core.erased(command, answer)
+            self._core.handle_erase_result(command, answer)
             self._unblock()
 
     def _leave(self, status: int) -> None:

@@ -289,7 +289,7 @@ class ReseedPort:
         own = self._host.disk.read(self._path(command.snapshot.path))
         if not isinstance(own, Snapshot):
             raise OfflineFailure(f"{command.snapshot.path} cannot be read")
-        committed = command.snapshot.committed
+        committed = command.snapshot.committed_revision
         if list(written) != list(range(committed + 1, order.revision + 1)):
             raise OfflineFailure(f"the change log broke off before revision {order.revision}")
         state = own.state

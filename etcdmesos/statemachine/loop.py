@@ -133,13 +133,13 @@ class Loop(Generic[M, R]):
             return evolve(step, save=model.record)
         return step
 
-    def loaded(self, answer: R | StoreError | None) -> Event:
+    def handle_load_result(self, answer: R | StoreError | None) -> Event:
         """Remember the store's response to LoadRecord, and return the event for the core."""
         if not isinstance(answer, StoreError):
             self.store.confirm(answer)
         return load_result_event(answer)
 
-    def erased(self, command: Command, answer: str | StoreError | None) -> None:
+    def handle_erase_result(self, command: Command, answer: str | StoreError | None) -> None:
         """Make the outcome of DeleteRecord or PutRecordAside the core's next event.
 
         If the core got another event first, it could save that step and so recreate the record.

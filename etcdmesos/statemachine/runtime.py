@@ -136,7 +136,7 @@ class BaseRuntime(Generic[M, R]):
         if isinstance(request, Read):
             return _result_or_error(self._store.load)
         if isinstance(request, LoadRecord):
-            self.post(self._loop.loaded(_result_or_error(self._store.load)))
+            self.post(self._loop.handle_load_result(_result_or_error(self._store.load)))
         elif isinstance(request, DeleteRecord | PutRecordAside):
             self._erase(request)
         elif isinstance(request, Exit):
@@ -171,7 +171,7 @@ class BaseRuntime(Generic[M, R]):
             self.post(CommandFailed(command=command, reason="this store cannot remove records"))
             return
         erase = store.delete if isinstance(command, DeleteRecord) else store.put_aside
-        self._loop.erased(command, _result_or_error(erase))
+        self._loop.handle_erase_result(command, _result_or_error(erase))
 
     def _warn_once(self, mistake: str) -> None:
         """Log a bug in the controller only once, because it may recur many times a second."""

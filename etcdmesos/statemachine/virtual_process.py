@@ -412,11 +412,11 @@ class VirtualProcess:
             return self._save_record(asked.record)
         self._transcript.then("sends", asked)
         if isinstance(asked, LoadRecord):
-            self.loop.urgent.append(self.loop.loaded(self.record))
+            self.loop.urgent.append(self.loop.handle_load_result(self.record))
         elif isinstance(asked, DeleteRecord | PutRecordAside):
             self.record = None
             new_name = None if isinstance(asked, DeleteRecord) else "aside"
-            self.loop.erased(asked, new_name)
+            self.loop.handle_erase_result(asked, new_name)
         elif not isinstance(asked, Exit):
             self.submit(asked)
         elif not self._job_is_done():

@@ -19,7 +19,7 @@ from attrs import evolve
 
 from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
@@ -439,7 +439,7 @@ class Stage(
     def do_declare_dead(self, *names: str) -> None:
         """Asked over the admin interface, after a dry run."""
         assert self.model is not None
-        for line in dry_run_of_declaring_dead(self.model, self.now, names)["lines"]:
+        for line in dry_run_of_declare_dead(self.model, self.now, names)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.DeclareDeadAsked(number=1, members=names), " ".join(names))
 

@@ -170,7 +170,7 @@ class AnyOrders(RuleBasedStateMachine):
             self.world.pass_time(1.0)
             self.world.settle()
 
-    @precondition(lambda self: self.world.model.reseed.seed_ran)
+    @precondition(lambda self: self.world.model.reseed.etcd_ran_on_seed)
     @rule(well=st.booleans())
     def the_seed_is_in_force(self, well: bool) -> None:
         """Verified by the scheduler: its data is the member's own, as the next attempt says, or

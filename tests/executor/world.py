@@ -307,7 +307,7 @@ class World:
         """The agent stores an update once; its acknowledgement is `acknowledge`'s."""
         stored = [u.uuid for u in self.at_agent.values()]
         assert len(stored) == len(set(stored))
-        plain = evolve(update, taken_at=None, again_at=0.0)
+        plain = evolve(update, accepted_at=None, retry_at=0.0)
         assert self.at_agent.setdefault(update.uuid, plain) == plain, "one uuid, two meanings"
 
     def acknowledge(self) -> None:

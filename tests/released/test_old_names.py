@@ -10,6 +10,10 @@ from types import ModuleType
 import pytest
 
 from etcdmesos import old_names, released_names
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.statemachine.definition import parse
+from etcdmesos.statemachine.step import TimerFired
+from tests.cluster import make
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -39,6 +43,33 @@ def test_every_value_that_nothing_has(place, name):
         unused = getattr(values, name)
     assert unused not in tuple(values)
     assert unused.value == released_names.UNUSED[place][name]
+
+
+@pytest.mark.parametrize("chart", released_names.CHART_FUNCTIONS)
+def test_a_variant_accepts_the_old_name_of_every_condition_and_action(chart):
+    controller = old(f"etcdmesos.{chart}.controller", "Controller")()
+    current = {*controller.chart.conditions, *controller.chart.actions}
+    for name, new in released_names.CHART_FUNCTIONS[chart].items():
+        assert new in current
+        assert name not in current
+    renamed = dict.fromkeys(released_names.CHART_FUNCTIONS[chart], lambda context: context)
+    with pytest.warns(DeprecationWarning, match="was renamed to"):
+        controller.variant(**renamed)
+
+
+def test_a_variant_runs_the_function_that_was_given_by_its_old_name():
+    with pytest.warns(DeprecationWarning, match="keep_links was renamed to plan_connections"):
+        idle = Controller().variant(keep_links=lambda context: context)
+    model = idle.start(make.settings())
+    assert Controller().step(model, TimerFired(), 0.0).commands
+    assert not idle.step(model, TimerFired(), 0.0).commands
+
+
+def test_a_copy_of_a_released_chart_loads():
+    text = (ROOT / "statecharts" / "cluster.yaml").read_text()
+    definition = parse(text.replace("scheduler_not_ready", "links_lost"), "copy.yaml")
+    with pytest.warns(DeprecationWarning, match="links_lost was renamed to scheduler_not_ready"):
+        assert Controller(definition).chart.definition == Controller().chart.definition
 
 
 def test_every_moved_module():

@@ -162,5 +162,5 @@ def test_a_process_that_waits_exits_or_loads_does_not_write(commands):
 
 def test_a_deleted_record_is_not_created_again():
     loop = sending(bell.Ring())
-    loop.erased(DeleteRecord(), None)
+    loop.handle_erase_result(DeleteRecord(), None)
     assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]

@@ -18,7 +18,7 @@ from attrs import NOTHING, Attribute, fields, frozen, resolve_types
 from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.requests.close import dry_run_of_close, dry_run_of_reopen
-from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.requests.move import dry_run_of_move_out
 from etcdmesos.cluster.requests.release import dry_run_of_release
@@ -264,7 +264,7 @@ OPERATIONS = (
         asks=DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
         about={"members": "their names"},
-        dry_run=lambda model, now, told: dry_run_of_declaring_dead(model, now, told["members"]),
+        dry_run=lambda model, now, told: dry_run_of_declare_dead(model, now, told["members"]),
     ),
     Operation(
         name="release",

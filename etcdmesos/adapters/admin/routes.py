@@ -31,7 +31,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.server import Json, Page, Text
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cluster.requests.declare_dead import dry_run_of_declaring_dead
+from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
@@ -310,7 +310,7 @@ def _dry_runs(snapshot: Snapshot) -> list[Route]:
 
     def declare_dead(request: Request) -> Response:
         names = request.query_params.getlist("member")
-        return Json(dry_run_of_declaring_dead(*snapshot(), names))
+        return Json(dry_run_of_declare_dead(*snapshot(), names))
 
     def defrag(_: Request) -> Response:
         return Json(defrag_dry_run(*snapshot()))

@@ -16,7 +16,7 @@ from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.corruption.suspect_log import plan_marking_suspect_log
-from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
+from etcdmesos.cluster.queries.copies import backups_with_quorum, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.queries.revisions import revision_of
@@ -136,7 +136,7 @@ def _step_follower(context: Context, event: Event) -> Context:
 
 def _situation_for_follower(model: Model, now: float) -> Situation:
     """Return the facts about the cluster and its backups that the change log's writer needs."""
-    newest_first = base_backups(model)
+    newest_first = backups_with_quorum(model)
     state = assess(model, now)
     view = model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)

@@ -18,7 +18,7 @@ from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.member_choice import estimated_snapshot_size, member_to_back_up
-from etcdmesos.cluster.queries.copies import base_backups, installation
+from etcdmesos.cluster.queries.copies import backups_with_quorum, installation
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
@@ -52,7 +52,7 @@ def plan_checks(context: Context) -> Context:
         return context
     if context.now < model.checks.due_at:
         return context.wake_by(model.checks.due_at)
-    newest = next(base_backups(model), None)
+    newest = next(backups_with_quorum(model), None)
     if newest is None and model.phase != "closed" and not model.checks.lost:
         # The first backup is due anyway.  That is not so in a closed cluster, which takes no
         # scheduled backups, or if the target has lost the newest backup.
@@ -131,7 +131,7 @@ def _update_follower_logs(
 def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a list of backups that was read from the target, and report if it lacks the newest."""
     # The list should have the backup that is already reported as lost, or else the newest so far.
-    newest = next(base_backups(context.model), None)
+    newest = next(backups_with_quorum(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
     saved_newest = notes_of(context.model.record).newest_backup
     if catalogue.lacks(saved_newest):
@@ -140,7 +140,7 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     context = context.update(record=with_protections(context.model.record, context.model))
     if missing_backups(context.model):
         context = reread_catalogue_soon(context)
-    newest_listed = next(base_backups(context.model), None)
+    newest_listed = next(backups_with_quorum(context.model), None)
     superseded = newest_listed is not None and is_newer(newest_listed.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
         # Nothing is missing, so clear an earlier report of a lost backup.
@@ -159,7 +159,7 @@ def reread_catalogue_soon(context: Context) -> Context:
 
 def _launch_fault(model: Model, now: float) -> Fault | None:
     """Return a fault if new members could not start from the newest backup, or else None."""
-    newest = next(base_backups(model), None)
+    newest = next(backups_with_quorum(model), None)
     if newest is None:
         return None
     blocker = backup_blocker(model, newest.name, newest.size, newest.etcd_version)

@@ -42,7 +42,7 @@ def plan_drills(context: Context) -> Context:
         return context
     if model.record.suspect_logs:
         return context  # the drill could replay segments that may come from a corrupt member
-    retry_at = view.again_at
+    retry_at = view.retry_at
     due_at = max(retry_at, _next_drill_at(model, settings.drill_interval, context.now))
     if context.now < due_at:
         return context.wake_by(due_at)
@@ -113,7 +113,7 @@ def handle_drill_outcome(context: Context, command: Command) -> Context:
     retry_at = context.now + exponential_backoff(FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS, failures)
     failure = getattr(context.event, "reason", "")
     return context.update(
-        drills=evolve(view, failures=failures, failure=failure, again_at=retry_at)
+        drills=evolve(view, failures=failures, failure=failure, retry_at=retry_at)
     )
 
 

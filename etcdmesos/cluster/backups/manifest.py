@@ -5,7 +5,11 @@ from __future__ import annotations
 from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import Branch, Manifest
 from etcdmesos.cluster.backups.undo import earlier_restore
-from etcdmesos.cluster.queries.known_backups import ancestor, lineage_backups, restored_backup
+from etcdmesos.cluster.queries.known_backups import (
+    ancestor_backup,
+    lineage_backups,
+    restored_backup,
+)
 from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.model import Model
@@ -42,7 +46,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         leftover=run.is_of_leftover,
         before_restore=run.before_restore,
         reason=_backup_purpose(model, run),
-        restored_from=ancestor(record),
+        restored_from=ancestor_backup(record),
         branch=_branch(record, cluster.generation),
         unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
         data_hash=run.data_hash,

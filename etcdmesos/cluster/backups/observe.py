@@ -13,7 +13,7 @@ from etcdmesos.cluster.backups.checks import (
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import awaits_undo, fail_backup, with_run
 from etcdmesos.cluster.leftovers.upload import save_leftover_upload
-from etcdmesos.cluster.queries.copies import base_backups
+from etcdmesos.cluster.queries.copies import backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.state import commands as c
@@ -72,7 +72,7 @@ def _next_backup_at(context: Context, settings: BackupSettings, catalogue: Catal
     keeps clusters that started together from taking backups at the same time.
     """
     origin = origin_of(context.model.record.framework_id)
-    newest = next(base_backups(context.model), None)
+    newest = next(backups_with_quorum(context.model), None)
     if newest is None:
         return context.now
     fraction = int(origin, 16) / 16**8  # 8 hex digits of a hash, as a number from 0 to 1

@@ -340,7 +340,7 @@ def _compare_then_verify(context: Context, run: BackupRun, settings: BackupSetti
     verify = VerifyBackup(
         manifest=run.manifest, way=run.upload_target, tags=run.report.tags, seconds=seconds
     )
-    verifying = evolve(run, stage=BackupStage.COUNTING, deadline=context.now + seconds)
+    verifying = evolve(run, stage=BackupStage.VERIFYING, deadline=context.now + seconds)
     return with_run(context, verifying).wake_by(verifying.deadline).emit(verify)
 
 

@@ -147,7 +147,7 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     # Skip a member that is sending a backup.  Its defragmentation would wait for the whole snapshot
     # to be sent, and the member would answer no client in the meantime.
     backup = context.model.backups.run
-    backup_source = backup.member if backup and backup.stage is not BackupStage.COUNTING else ""
+    backup_source = backup.member if backup and backup.stage is not BackupStage.VERIFYING else ""
     candidates = followers or remaining
     member = next((m for m in candidates if m.name != backup_source), None)
     if member is None:

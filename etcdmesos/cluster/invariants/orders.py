@@ -192,7 +192,7 @@ def _check_seed_is_newest(model: Model, reseed: Reseed) -> None:
         )
         if (
             is_current
-            and report.snapshot.committed > reseed.chosen.revision
+            and report.snapshot.committed_revision > reseed.chosen.revision
             and _task_is_running(model, member)
         ):
             raise InvariantBroken(f"the seed member would have older data than {member.name}")

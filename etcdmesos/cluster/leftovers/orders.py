@@ -96,7 +96,7 @@ def _stop_etcd(context: Context, leftover: Leftover) -> Context:
     if ignores_hold(model, leftover):
         # Its etcd could serve as a second cluster.  The data stays, and a new task takes it over.
         return gate.stop_task(context, StopTask.of(leftover.task, force=True))
-    command = gate.leftover_hold_order(model, HoldLeftover(leftover), context.now)
+    command = gate.leftover_hold_command(model, HoldLeftover(leftover), context.now)
     if command is None:
         return context  # The safety gate does not allow the command now.
     updated = _send_if_due(context, leftover, command, model.settings.order_again)

@@ -19,8 +19,8 @@ from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
 from etcdmesos.cluster.queries.leftovers import is_running, view_of
-from etcdmesos.cluster.queries.missing_data import found_no_data, look_of
-from etcdmesos.cluster.queries.new_cluster import reads_copies
+from etcdmesos.cluster.queries.missing_data import data_search_of, found_no_data
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
@@ -105,7 +105,7 @@ def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     That is so if no task keeps the data and the backup target does not have it either, unless the
     data was released or too many tasks have failed.
     """
-    if leftover.member.data_gone and now < look_of(model, leftover.member).due_at:
+    if leftover.member.data_gone and now < data_search_of(model, leftover.member).due_at:
         return False  # it is too early to look for the missing data again
     if backup_of(model, leftover) or leftover.released:
         return False
@@ -130,12 +130,12 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     unix_now = model.unix_time(now)
     changed_at = max(model.mesos.subscribed_at, view_of(model, leftover).ended_at)
     if leftover.member.data_gone:
-        changed_at = max(changed_at, look_of(model, leftover.member).due_at)
+        changed_at = max(changed_at, data_search_of(model, leftover.member).due_at)
     changed_recently = (
         now < changed_at + OFFER_SEARCH_SECONDS or unix_now < leftover.since + OFFER_SEARCH_SECONDS
     )
     in_periodic_window = unix_now % SEARCH_PERIOD_SECONDS < SEARCH_WINDOW_SECONDS
-    return changed_recently or reads_copies(model.record) or in_periodic_window
+    return changed_recently or is_half_rebuilt(model.record) or in_periodic_window
 
 
 def launch_task(context: Context, leftover: Leftover) -> Context:
@@ -143,7 +143,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     model = context.model
     if not needs_task(model, leftover, context.now):
         return context
-    is_unknown_data = not leftover.cluster_id and not reads_copies(model.record)
+    is_unknown_data = not leftover.cluster_id and not is_half_rebuilt(model.record)
     if is_unknown_data and not assess(model, context.now).serving:
         return context  # the members may need this capacity to restart
     free_offers = [

@@ -16,7 +16,7 @@ from etcdmesos.cluster.migration.members import (
     updated_from_member_list,
 )
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
-from etcdmesos.cluster.queries.new_cluster import reads_copies
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.stale_record import generations, member_name
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
@@ -83,7 +83,7 @@ def empty_record(model: Model, remains: Remains) -> Record:
         next_member=unused_member_number(model, remains),
         auto_compaction=settings.auto_compaction or earlier_compaction,
     )
-    if reads_copies(model.record):
+    if is_half_rebuilt(model.record):
         # Keep what was saved while the copies were read, such as the backup and reseed settings.
         interim_record = model.record
         record = evolve(
@@ -105,7 +105,7 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
     """Return the record of the cluster with this member list, or why the flags do not fit it."""
     record = empty_record(model, remains)
     copies = possible_copies(model, remains, record, now)
-    if reads_copies(model.record):
+    if is_half_rebuilt(model.record):
         copies |= {copy.name: copy for copy in model.record.leftovers}
     members = sorted(
         filter(None, _listed_members(remains, listing, copies, record)),

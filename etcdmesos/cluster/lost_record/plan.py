@@ -21,7 +21,7 @@ from etcdmesos.cluster.lost_record.reading import (
 )
 from etcdmesos.cluster.lost_record.remains import Remains, find_remains, possible_copies
 from etcdmesos.cluster.observe.store import missing_ca_error
-from etcdmesos.cluster.queries.new_cluster import reads_copies
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
@@ -48,7 +48,7 @@ def plan_rebuild(context: Context) -> Context:
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
         return context
-    reading_copies = reads_copies(model.record)
+    reading_copies = is_half_rebuilt(model.record)
     if reading_copies and not (model.may_change_record and model.mesos.subscribed):
         return context
     context = poll_master_state(context)
@@ -72,7 +72,9 @@ def plan_rebuild(context: Context) -> Context:
 
 def rebuild_blocker(model: Model, now: float) -> Reason:
     """Return why the record has not been rebuilt yet."""
-    if reads_copies(model.record) and not (model.mesos.subscribed or model.mesos.framework_removed):
+    if is_half_rebuilt(model.record) and not (
+        model.mesos.subscribed or model.mesos.framework_removed
+    ):
         return Reason(Code.WAITING_FOR_MASTER, said=model.mesos.reason)
     remains = find_remains(model)
     if isinstance(remains, Reason):
@@ -85,7 +87,7 @@ def _set_record_aside(context: Context) -> Context:
     """Stop using a record that is empty or outdated, if the operator has allowed a rebuild."""
     model = context.model
     allowed = model.settings.run_mode is RunMode.REBUILD and model.may_change_record
-    if not allowed or reads_copies(model.record):
+    if not allowed or is_half_rebuilt(model.record):
         return context
     if model.store.rebuilding:
         # The step that loaded the empty record must still save that a cluster existed before it.
@@ -143,7 +145,7 @@ def _new_record(model: Model, remains: Remains, now: float) -> Record | Wait:
         return build_record(model, remains, listing, now)
     else:
         wait = Wait(Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(remains.newest_task_ids))))
-    if not reads_copies(model.record):
+    if not is_half_rebuilt(model.record):
         return wait
     list_or_wait = member_list_from_copies(model, now)
     if isinstance(list_or_wait, Wait):
@@ -203,7 +205,7 @@ def _switch_to_record(context: Context, record: Record) -> Context:
         newer_than_record=frozenset(),
         mesos=mesos,
         leadership=evolve(model.leadership, epoch=record.epoch),
-        store=StoreLink(loaded=True, rebuilding=reads_copies(record)),
+        store=StoreLink(loaded=True, rebuilding=is_half_rebuilt(record)),
         # Make a backup due now: under the outdated record, the schedule may have been based on a
         # backup of an earlier cluster.
         backups=evolve(model.backups, due_at=context.now),

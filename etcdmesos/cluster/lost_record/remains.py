@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.queries.launch_config import READS_ONLY
-from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, reads_copies
+from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, is_half_rebuilt
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -69,7 +69,7 @@ def find_remains(model: Model) -> Remains | Reason:
     if state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
     own_remains = _remains_of(model, model.record.framework_id)
-    if reads_copies(model.record):
+    if is_half_rebuilt(model.record):
         return own_remains  # The rebuild has already chosen its framework.
     listed = [_remains_of(model, framework.id) for framework in state.frameworks]
     # Use the strongest evidence there is: running tasks, then any tasks or volumes.  The last two

@@ -11,10 +11,10 @@ from etcdmesos.cluster.placement.places import offers_of_members_machine, restar
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import all_ended, silent_for
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.missing_data import look_of
+from etcdmesos.cluster.queries.missing_data import data_search_of
 from etcdmesos.cluster.queries.own_data import (
     has_data,
-    left_data,
+    is_listed_with_data,
     may_turn_up,
     quorum_missing,
     restarts_in_place,
@@ -122,7 +122,7 @@ def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
         t for t in member.tasks if t.id in model.unreachable_since or t.id in unreported
     ]
     silent = silent_for(model, member, now) > model.settings.probe_patience
-    return bool(unseen_tasks) and silent and left_data(model, member)
+    return bool(unseen_tasks) and silent and is_listed_with_data(model, member)
 
 
 def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | None:
@@ -146,7 +146,7 @@ def members_due_for_restart(model: Model, now: float) -> Iterator[Member]:
 def earliest_restart_time(model: Model, member: Member) -> float:
     """Return the earliest time for the next restart of `member`."""
     if member.data_gone:
-        return look_of(model, member).due_at  # the next search for its missing data
+        return data_search_of(model, member).due_at  # the next search for its missing data
     restart = model.restarts.get(member.name)
     return -math.inf if restart is None else restart.retry_at
 

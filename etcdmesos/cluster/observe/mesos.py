@@ -11,7 +11,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.missing_data import look_again_after_agent_change
 from etcdmesos.cluster.placement.places import offers_of_members_machine
-from etcdmesos.cluster.queries.new_cluster import is_new, reads_copies
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -141,7 +141,7 @@ def handle_framework_refused(context: Context) -> Context:
     removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
         # A record that is being rebuilt has no members yet, but does list the cluster's data.
-        has_cluster = not is_new(record) or reads_copies(record)
+        has_cluster = not is_new(record) or is_half_rebuilt(record)
         if has_cluster or record.uninstalling:
             return mark_framework_removed(context, message)
         return schedule_resubscribe(context.update_record(framework_id=""), message)

@@ -56,7 +56,7 @@ def copy_of_member(model: Model, member: Member) -> Copy:
     # If a reseed restores a backup, the reported snapshot may be that backup, not the member's own.
     uses_own_data = record.reseed is not None and record.reseed.point is None
     if uses_own_data and report and report.snapshot and report.cluster_id == record.cluster_id:
-        revision = max(revision, report.snapshot.committed)
+        revision = max(revision, report.snapshot.committed_revision)
     return Copy(holder=member.name, revision=revision, path=member.sandbox)
 
 
@@ -96,7 +96,7 @@ def current_backups(model: Model) -> tuple[Manifest, ...]:
     return installation(model).backups_of_cluster(model.record.cluster_id)
 
 
-def base_backups(model: Model) -> Iterator[Manifest]:
+def backups_with_quorum(model: Model) -> Iterator[Manifest]:
     """Return the current cluster's backups that were taken with a quorum.
 
     The change log continues from these backups.
@@ -132,7 +132,7 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
     return next(intact, None)
 
 
-def log_holders(model: Model) -> set[str]:
+def backups_holding_newest_log(model: Model) -> set[str]:
     """Return the backups whose folders may have the newest segments of the change log.
 
     Normally that is the backup whose folder the log is being written to.  While no folder is open,

@@ -49,7 +49,7 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     return None
 
 
-def replaced_at(model: Model, member: Member, now: float) -> float | None:
+def replacement_due_at(model: Model, member: Member, now: float) -> float | None:
     """Return when an absent voter will be replaced unless it returns.
 
     The result is None if the replacement is already due, or depends on more than time.

@@ -50,7 +50,7 @@ def lineage_backups(model: Model) -> tuple[Manifest, ...]:
     if catalogue is None:
         return ()
     # Each backup's name contains the hash of its framework's ID.
-    id_hashes = origin_of(record.framework_id), origin_in(ancestor(record))
+    id_hashes = origin_of(record.framework_id), origin_in(ancestor_backup(record))
     return _backups_of_frameworks(catalogue, record.framework_name, id_hashes)
 
 
@@ -63,7 +63,7 @@ def _backups_of_frameworks(
     return tuple(backup for backup in same_name if origin_in(backup.name) in id_hashes)
 
 
-def ancestor(record: Record) -> str:
+def ancestor_backup(record: Record) -> str:
     """Return the backup of another framework that this cluster was restored from, or ""."""
     own_id_hash = origin_of(record.framework_id)
     newest_first = map(restored_backup, reversed(record.restores))

@@ -22,7 +22,7 @@ def found_no_data(status: TaskStatus) -> bool:
     return parse_update_data(status.data).get("ended") == "for good"
 
 
-def look_of(model: Model, member: Member) -> DataSearch:
+def data_search_of(model: Model, member: Member) -> DataSearch:
     """Return when this scheduler last searched for the member's missing data, and will again.
 
     If it has not searched yet, the first search is due shortly after it subscribed to the master.
@@ -33,7 +33,7 @@ def look_of(model: Model, member: Member) -> DataSearch:
     )
 
 
-def is_looking(model: Model, member: Member) -> bool:
+def is_searching_for_data(model: Model, member: Member) -> bool:
     """Return whether a task was launched on the member's missing data, and has yet to report."""
     if not (member.data_gone and member.tasks) or member.tasks[-1].ended:
         return False
@@ -41,7 +41,7 @@ def is_looking(model: Model, member: Member) -> bool:
     return status is None or status.state is TaskState.STAGING
 
 
-def just_missed(model: Model, member: Member, now: float) -> bool:
+def just_found_no_data(model: Model, member: Member, now: float) -> bool:
     """Return whether the member's last task has just exited because it found no data."""
-    recent = now < look_of(model, member).missed_at + VALID_SECONDS
+    recent = now < data_search_of(model, member).missed_at + VALID_SECONDS
     return member.data_gone and recent and bool(member.tasks[-1].ended)

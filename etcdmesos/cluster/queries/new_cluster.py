@@ -21,7 +21,7 @@ def awaits(record: Record, origin: Origin) -> bool:
     return is_new(record) and record.origin is origin
 
 
-def reads_copies(record: Record) -> bool:
+def is_half_rebuilt(record: Record) -> bool:
     """Return whether `record` is half rebuilt: it has the copies of the data, but no members."""
     # A rebuild lists each copy that it finds as the data of a former member.
     return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling

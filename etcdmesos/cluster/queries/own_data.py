@@ -44,10 +44,10 @@ def has_data(model: Model, member: Member) -> bool:
 
 def has_usable_data(model: Model, member: Member) -> bool:
     """Return whether a new task could use the member's data after the current task has exited."""
-    return left_data(model, member) and not written_off(model, member)
+    return is_listed_with_data(model, member) and not written_off(model, member)
 
 
-def left_data(model: Model, member: Member) -> bool:
+def is_listed_with_data(model: Model, member: Member) -> bool:
     """Return whether etcd may still list `member`, and the location of its data is known."""
     change = model.record.change
     # etcd may never have applied the removal.  If it has, the restarted etcd exits at once.
@@ -67,7 +67,7 @@ def written_off(model: Model, member: Member) -> bool:
 def may_turn_up(model: Model, member: Member) -> bool:
     """Return whether the member's data is presumed lost, but a new task could search for it."""
     return (
-        left_data(model, member)
+        is_listed_with_data(model, member)
         and written_off(model, member)
         and model.known_dead(member.tasks[-1].id)
     )
@@ -208,7 +208,7 @@ def quorum_missing(model: Model, now: float) -> bool:
     return members_were_restarted and not assess(model, now).serving
 
 
-def lack_of(model: Model, member: Member) -> ShortageKind | None:
+def restart_shortage_kind(model: Model, member: Member) -> ShortageKind | None:
     """Return what the reachable agent of an exited member lacks for a restart, or None."""
     shortage = model.restart_shortages.get(member.name)
     return shortage.lack if shortage is not None and has_data(model, member) else None

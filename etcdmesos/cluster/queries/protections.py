@@ -139,7 +139,7 @@ def _flags_to_reach_target(own: Protections, cluster: Protections) -> Iterator[s
         yield f"-backup-s3-endpoint={cluster.s3_endpoint}"
 
 
-def weakened(model: Model) -> Reason | None:
+def weaker_protections_warning(model: Model) -> Reason | None:
     """Return a warning if this scheduler's backup or reseed flags are weaker than the record's."""
     if not (flags := " ".join(missing_flags(model))):
         return None
@@ -148,7 +148,7 @@ def weakened(model: Model) -> Reason | None:
     return Reason(Code.PROTECTION_WEAKENED, flags=flags)
 
 
-def unread_backups(model: Model) -> Reason | None:
+def backup_flags_blocker(model: Model) -> Reason | None:
     """Return a blocker if this scheduler lacks the flags to read the backups or the change log.
 
     They may be the newest copy of the data.

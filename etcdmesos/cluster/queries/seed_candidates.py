@@ -100,6 +100,6 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         member=member,
         position=position,
         snapshot=(report.extended or snapshot) if complete else None,
-        own_revision=snapshot.committed if snapshot is not None else 0,
+        own_revision=snapshot.committed_revision if snapshot is not None else 0,
         learner=learner,
     )

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.known_backups import lineage_backups
-from etcdmesos.cluster.queries.protections import missing_flags, weakened
+from etcdmesos.cluster.queries.protections import missing_flags, weaker_protections_warning
 from etcdmesos.cluster.reason import refusal
 from etcdmesos.cluster.replies import accepted, refused, request_blocker
 from etcdmesos.cluster.state.events import AcknowledgeAsked
@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.target_notes import notes_of, with_notes, without_n
 from etcdmesos.statemachine.context import event_of
 
 
-def take_acknowledge(context: Context) -> Context:
+def handle_acknowledge(context: Context) -> Context:
     """Clear only the named finding, so that an operator cannot turn encryption off by accident."""
     if blocker := request_blocker(context.model):
         return refused(context, blocker)
@@ -35,7 +35,7 @@ def _accept_data_loss(context: Context) -> Context:
     """Mark all past reseeds and restores as acknowledged."""
     record = context.model.record
     if not (losses := unacknowledged_losses(record)):
-        hint = f", but {reason}" if (reason := weakened(context.model)) else ""
+        hint = f", but {reason}" if (reason := weaker_protections_warning(context.model)) else ""
         return accepted(context, f"there is no data loss to acknowledge{hint}")
     context = context.update_record(
         reseeds=tuple(evolve(reseed, unacknowledged=False) for reseed in record.reseeds),

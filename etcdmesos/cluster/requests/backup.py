@@ -24,12 +24,12 @@ def backup_request_blocker(model: Model) -> Reason | None:
     return request_blocker(model)
 
 
-def take_backup_asked(context: Context) -> Context:
+def handle_backup_request(context: Context) -> Context:
     """Have a backup taken as soon as possible, even if none is due."""
     return _request_backup(context, before_restore=False)
 
 
-def take_restore_keys(context: Context) -> Context:
+def handle_restore_keys(context: Context) -> Context:
     """Have the backup taken that can undo a client's restore of some keys.
 
     The client also sends this request without a need for a backup, only to add to the history.

@@ -34,7 +34,7 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
     return None
 
 
-def take_cancel_restore(context: Context) -> Context:
+def handle_cancel_restore(context: Context) -> Context:
     """Put the lost members back, so that they restart with any data that their agents have."""
     if blocker := request_blocker(context.model) or cancel_restore_blocker(context.model):
         return refused(context, blocker)

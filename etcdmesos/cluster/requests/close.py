@@ -95,7 +95,7 @@ def _change_log_blocker(model: Model) -> Reason | None:
     return None
 
 
-def take_close(context: Context) -> Context:
+def handle_close(context: Context) -> Context:
     """Begin to close the cluster.
 
     If it is already closed, check it again, because etcd's users may have changed since.
@@ -159,11 +159,12 @@ def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
     if force or model.settings.change_log_interval or not closed(model):
         return None
     return refusal(
-        f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, or skip this with reopen -force"
+        f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, "
+        "or skip this with reopen -force"
     )
 
 
-def take_reopen(context: Context) -> Context:
+def handle_reopen(context: Context) -> Context:
     """Begin to reopen the cluster, so that it accepts writes again."""
     model = context.model
     force = event_of(context, ReopenAsked).force

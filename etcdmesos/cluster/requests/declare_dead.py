@@ -68,7 +68,7 @@ def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None
     return None
 
 
-def take_declare_dead(context: Context) -> Context:
+def handle_declare_dead(context: Context) -> Context:
     """Record that every task of the named members has exited."""
     model = context.model
     names = event_of(context, e.DeclareDeadAsked).members
@@ -76,14 +76,14 @@ def take_declare_dead(context: Context) -> Context:
         return refused(context, blocker)
     for member in model.record.members:
         if member.name in names:
-            context = context.update_member(as_mortal(member))
-    for status in ends_of(model.record, names):
+            context = context.update_member(with_placeholder_task(member))
+    for status in declared_dead_statuses(model.record, names):
         if not model.known_dead(status.task_id):
             context = record_task_death(context, status)
     return accepted(stop_waiting_for_data(context, names), f"declared {', '.join(names)} dead")
 
 
-def ends_of(record: Record, names: Iterable[str]) -> list[TaskStatus]:
+def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskStatus]:
     """Return a terminal status for every task of the members `names`.
 
     It has the state that Mesos reports for an agent that was marked as gone, because every version
@@ -100,11 +100,11 @@ def ends_of(record: Record, names: Iterable[str]) -> list[TaskStatus]:
         )
         for member in record.members
         if member.name in names
-        for task in as_mortal(member).tasks
+        for task in with_placeholder_task(member).tasks
     ]
 
 
-def as_mortal(member: Member) -> Member:
+def with_placeholder_task(member: Member) -> Member:
     """Return `member`, with a placeholder task if it is an external member without one.
 
     The record stores a member's death as the final state of its task.
@@ -116,7 +116,7 @@ def as_mortal(member: Member) -> Member:
     return evolve(member, tasks=(task,))
 
 
-def dry_run_of_declaring_dead(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
+def dry_run_of_declare_dead(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
     """Describe the members `names`, and what would happen if they were declared dead."""
     members = [member for member in model.record.members if member.name in names]
     lines = [_describe_member(model, member, now) for member in members]
@@ -141,8 +141,10 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
 def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str:
     """Describe what the scheduler would do next, by asking the gate about a copy of the model in
     which the members `names` are dead."""
-    dead_tasks = {status.task_id: status for status in ends_of(model.record, names)}
-    members = tuple(as_mortal(m) if m.name in names else m for m in model.record.members)
+    dead_tasks = {status.task_id: status for status in declared_dead_statuses(model.record, names)}
+    members = tuple(
+        with_placeholder_task(m) if m.name in names else m for m in model.record.members
+    )
     record = evolve(model.record, members=members)
     after = evolve(model, record=record, tasks={**model.tasks, **dead_tasks})
     after = stop_waiting_for_data(Context(model=after, event=TimerFired(), now=now), names).model

@@ -36,7 +36,7 @@ def defrag_blocker(model: Model, now: float) -> Reason | None:
     return None
 
 
-def take_defrag(context: Context) -> Context:
+def handle_defrag(context: Context) -> Context:
     """Begin to compact and defragment, or join a run in progress that also compacts."""
     model = context.model
     if blocker := request_blocker(model):

@@ -40,7 +40,7 @@ EXTERNAL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 """The valid names of external members.  They appear in a shell command and in --initial-cluster."""
 
 
-def take_move_in(context: Context) -> Context:
+def handle_move_in(context: Context) -> Context:
     """Begin to replace the external members with members on Mesos.  This cancels a move-out."""
     model = context.model
     if blocker := request_blocker(model):
@@ -104,7 +104,7 @@ def move_out_blocker(model: Model, new_member: str) -> Reason | None:
     return None
 
 
-def take_move_out(context: Context) -> Context:
+def handle_move_out(context: Context) -> Context:
     """Begin to replace the members on Mesos with external ones, and add the named one, if any."""
     model = context.model
     new_member = event_of(context, MoveOutAsked).member

@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
 
 
-def take_move_leader(context: Context) -> Context:
+def handle_move_leader(context: Context) -> Context:
     """Transfer etcd's leadership to the named member, or by default to the best follower."""
     model = context.model
     name = event_of(context, e.MoveLeaderAsked).member

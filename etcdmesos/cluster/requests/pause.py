@@ -24,7 +24,7 @@ def pause_request_blocker(model: Model, seconds: float) -> Reason | None:
     return None
 
 
-def take_pause(context: Context) -> Context:
+def handle_pause(context: Context) -> Context:
     """Save a pause, or change the end of the current one, whose reason is kept by default."""
     model = context.model
     event = event_of(context, e.PauseAsked)
@@ -45,7 +45,7 @@ def pause_result(_order: Order, _before: Model, after: Model, now: float) -> Res
     return None if after.active_pause(now) else succeeded("the scheduler has resumed")
 
 
-def take_resume(context: Context) -> Context:
+def handle_resume(context: Context) -> Context:
     """End the pause, and continue the adoption of an external cluster if failures stopped it."""
     if blocker := request_blocker(context.model):
         return refused(context, blocker)

@@ -42,7 +42,7 @@ def release_blocker(model: Model, names: Collection[str]) -> Reason | None:
     return None
 
 
-def take_release(context: Context) -> Context:
+def handle_release(context: Context) -> Context:
     """Save that the operator accepts the loss of this data, so that the gate allows deleting it."""
     model = context.model
     record = model.record

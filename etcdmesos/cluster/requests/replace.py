@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.record import BY_OPERATOR
 from etcdmesos.statemachine.context import event_of
 
 
-def take_replace(context: Context) -> Context:
+def handle_replace(context: Context) -> Context:
     """Mark the named member for replacement, or with `undo` remove that mark."""
     model = context.model
     event = event_of(context, e.ReplaceAsked)

@@ -75,7 +75,7 @@ def _seed_blocker(model: Model, name: str) -> Reason | None:
     return None if member in reachable_members(model) else refusal(f"{name} is unreachable")
 
 
-def take_reseed(context: Context) -> Context:
+def handle_reseed(context: Context) -> Context:
     """Start a reseed, or continue the one in progress with the operator's confirmation."""
     model = context.model
     name = event_of(context, ReseedAsked).member

@@ -19,7 +19,7 @@ def resize_blocker(size: int) -> Reason | None:
     return None
 
 
-def take_resize(context: Context) -> Context:
+def handle_resize(context: Context) -> Context:
     """Save the new target size.  The planners then add or remove members."""
     model = context.model
     size = event_of(context, e.ResizeAsked).size

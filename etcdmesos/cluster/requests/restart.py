@@ -30,7 +30,7 @@ def restart_request_blocker(model: Model, now: float, name: str) -> Reason | Non
     return planned_restart_blocker(model.record, member)
 
 
-def take_restart(context: Context) -> Context:
+def handle_restart(context: Context) -> Context:
     """Mark the named member for a restart in a new task."""
     model = context.model
     name = event_of(context, e.RestartAsked).member

@@ -120,7 +120,7 @@ def rollback_blocker(model: Model, now: float) -> Reason | None:
     return None
 
 
-def take_restore_asked(context: Context) -> Context:
+def handle_restore(context: Context) -> Context:
     """Begin to restore a lost cluster from the backup that the operator names."""
     model = context.model
     if blocker := request_blocker(model) or restore_request_blocker(model):
@@ -139,7 +139,7 @@ def take_restore_asked(context: Context) -> Context:
     return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 
-def take_rollback_asked(context: Context) -> Context:
+def handle_rollback(context: Context) -> Context:
     """Begin to prepare the rollback of a running cluster to the backup that the operator names."""
     model = context.model
     if blocker := request_blocker(model) or rollback_blocker(model, context.now):

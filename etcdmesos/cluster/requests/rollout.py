@@ -38,7 +38,7 @@ from etcdmesos.statemachine.context import event_of
 ACTIONS = ("start", "pause", "resume", "stop", "undo")
 
 
-def take_rollout(context: Context) -> Context:
+def handle_rollout(context: Context) -> Context:
     """Start, pause, resume, stop or undo the rollout."""
     model = context.model
     event = event_of(context, RolloutAsked)
@@ -94,7 +94,8 @@ def _start_blocker(model: Model, now: float, *, without_backup: bool) -> Reason 
         return blocker
     if model.backups.failures and not without_backup:
         return refusal(
-            f"{backup_problem(model)}: fix the backups, or continue with rollout start -without-backup"
+            f"{backup_problem(model)}: fix the backups, "
+            "or continue with rollout start -without-backup"
         )
     return None
 

@@ -25,7 +25,7 @@ def _cluster_name_blocker(model: Model, name: str) -> Reason | None:
     return None
 
 
-def take_uninstall(context: Context) -> Context:
+def handle_uninstall(context: Context) -> Context:
     """Save that this cluster is being uninstalled, as the flag -uninstall does."""
     model = context.model
     name = event_of(context, e.UninstallAsked).cluster
@@ -57,7 +57,7 @@ def forget_blocker(model: Model) -> Reason | None:
     )
 
 
-def take_forget(context: Context) -> Context:
+def handle_forget(context: Context) -> Context:
     """Archive the record of a cluster that Mesos has removed, as the flag -forget-cluster does."""
     model = context.model
     name = event_of(context, e.ForgetAsked).cluster

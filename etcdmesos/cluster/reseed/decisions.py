@@ -310,7 +310,7 @@ def choose_seed(context: Context) -> Context:
     best = event.candidate
     snapshot = event.candidate.snapshot
     assert snapshot is not None
-    has_uncommitted_writes = snapshot.committed < snapshot.revision
+    has_uncommitted_writes = snapshot.committed_revision < snapshot.revision
     chosen = SeedSnapshot(
         sha256=snapshot.sha256,
         revision=snapshot.revision,
@@ -354,7 +354,7 @@ def _revision_before_extension(model: Model, best: Candidate) -> int:
     if extended.revision > original.revision:
         return original.revision
     # The change log has replaced the snapshot's uncommitted revisions with fewer committed ones.
-    return original.committed
+    return original.committed_revision
 
 
 def make_seed_the_cluster(context: Context) -> Context:

@@ -235,7 +235,7 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
         source=source,
         revision=revision,
         survivor=best.member.name,
-        survivor_revision=best.snapshot.committed,
+        survivor_revision=best.snapshot.committed_revision,
         failure=reason,
     )
     return context.update(unread_backup=unread)
@@ -249,7 +249,7 @@ def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Con
     assert best.snapshot is not None
     # To help, it must be newer than the member's own data, and no older than the member's snapshot
     # with what the change log has already added to that.
-    min_useful_revision = max(best.snapshot.committed, best.own_revision + 1)
+    min_useful_revision = max(best.snapshot.committed_revision, best.own_revision + 1)
     uses_change_log = event.source.at is not None
     if uses_change_log and point.revision < min_useful_revision:
         why = f"reaches only revision {point.revision}"

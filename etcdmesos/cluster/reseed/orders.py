@@ -91,13 +91,13 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
         return fetch_backup_command(model, member, reseed.backup_to_fetch, copy_timeout(model))
     if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
         # Until the download URL exists, repeat the hold, which makes the executor report.
-        return _extend_snapshot_command(model, member) or gate.hold_order(model, member, now)
+        return _extend_snapshot_command(model, member) or gate.hold_command(model, member, now)
     if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
         if reseed.chosen is None or seed_started(model, member):
             return None
-        return gate.seed_order(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
+        return gate.seed_command(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
     # Every other member must stop its etcd and keep its data.
-    return None if reports_state(model, member, *STOPPED) else gate.hold_order(model, member, now)
+    return None if reports_state(model, member, *STOPPED) else gate.hold_command(model, member, now)
 
 
 def fetch_backup_command(

@@ -44,10 +44,10 @@ def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | 
     report = last_report(model, member)
     command = None
     if report is not None and (oldest_generation := oldest_to_keep(report.kept)):
-        command = gate.discard_order(model, DeleteSetAside(member, before=oldest_generation), now)
+        command = gate.discard_command(model, DeleteSetAside(member, before=oldest_generation), now)
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
         # With generation 0 nothing is deleted, but the executor reports its files.  The command
         # also tells a seed that it has become the cluster.  Until then, the seed keeps all that it
         # needs to undo the seeding.
-        command = gate.discard_order(model, DeleteSetAside(member, before=0), now)
+        command = gate.discard_command(model, DeleteSetAside(member, before=0), now)
     return None if command is None else executor_message(member, command)

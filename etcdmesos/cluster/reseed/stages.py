@@ -21,7 +21,7 @@ from etcdmesos.cluster.queries.members import (
     only_learners_reason,
     reachable_members,
 )
-from etcdmesos.cluster.queries.missing_data import is_looking
+from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import (
@@ -230,7 +230,9 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
         return outcome
     if outcome.until is None and is_reading_newer_copy(model):
         return NotYet()  # a download has its own timeout
-    if outcome.until is None and any(is_looking(model, member) for member in model.record.members):
+    if outcome.until is None and any(
+        is_searching_for_data(model, member) for member in model.record.members
+    ):
         # A task was launched to search for missing data.  This needs no timeout, because the agent
         # stops a task that does not start.
         return NotYet()
@@ -350,7 +352,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     if (
         report is not None
         and report.extended
-        and report.extended.committed >= search.continuation.last
+        and report.extended.committed_revision >= search.continuation.last
     ):
         return d.Extended()
     why = command_failure(report, orders.ExtendSnapshot)

@@ -87,7 +87,9 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
     if source is None or source.snapshot is None:
         return context
     snapshot = source.snapshot
-    committed = snapshot.committed == snapshot.revision or _log_is_committed(context.model, source)
+    committed = snapshot.committed_revision == snapshot.revision or _log_is_committed(
+        context.model, source
+    )
     term = source.position.last_term
     return start_undo_backup(context, source.member, snapshot, term, committed=committed)
 

@@ -54,4 +54,4 @@ def _command_for(
     assert point is not None
     if restore.stage is RestoreStage.FETCHING:
         return fetch_backup_command(model, member, point, deadline - context.now)
-    return gate.seed_order(model, member, point.sha256, restore.bump, context.now)
+    return gate.seed_command(model, member, point.sha256, restore.bump, context.now)

@@ -29,7 +29,7 @@ from etcdmesos.cluster.restore.permission import (
     expected_backup,
     required_origin,
 )
-from etcdmesos.cluster.safety.origin import blocking_timelines, unchecked_flag_blocker
+from etcdmesos.cluster.safety.origin import earlier_backups_blocker, unchecked_flag_blocker
 from etcdmesos.cluster.snapshot_download import (
     backup_command_in_progress,
     max_snapshot_bytes,
@@ -56,7 +56,7 @@ def plan_restore(context: Context) -> Context:
         return context
     if restore.stage in _STAGES_BEFORE_LAUNCH and restore_blocker(context.model):
         return context  # keep the restore, because another scheduler may be able to run it
-    if restore.stage in _STAGES_BEFORE_LAUNCH and blocking_timelines(context.model):
+    if restore.stage in _STAGES_BEFORE_LAUNCH and earlier_backups_blocker(context.model):
         # The list of backups has arrived late.  It shows that an earlier cluster was started with
         # this -restore-from, and has newer backups.  Restoring again would lose its writes.
         context = decide(RESTORE, context, d.DataReturned())

@@ -11,7 +11,7 @@ from attrs import evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.missing_data import look_for_data_if_awaited
-from etcdmesos.cluster.queries.missing_data import just_missed
+from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.safety import gate
@@ -72,7 +72,7 @@ def _resume_deferred(context: Context, restore: Restore) -> Context:
     if not was_waiting_for_room:
         return context
     lost = context.model.record.lost_members
-    empty = [m for m in lost if m.volume and just_missed(context.model, m, context.now)]
+    empty = [m for m in lost if m.volume and just_found_no_data(context.model, m, context.now)]
     # A volume size of 0 and no sandbox path mean that the member has no data anywhere.
     lost = tuple(evolve(m, volume=0.0, sandbox="") if m in empty else m for m in lost)
     return retire_volumes(context, empty, disposable=True).update_record(lost_members=lost)

@@ -398,7 +398,7 @@ def expired_backups(model: Model) -> tuple[str, ...]:
         needed.add(drilled.manifest.name)
     protections = in_force(model)
     if protections.change_log_interval:
-        needed |= copies.log_holders(model)
+        needed |= copies.backups_holding_newest_log(model)
     framework_hash = origin_of(model.record.framework_id)
     return _expired(catalogue, settings, protections.retentions, framework_hash, needed)
 
@@ -445,7 +445,7 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.StartSeed: lambda model, act, _: _grant_if(act.member == seed_of(model.record)),
     acts.DiscardSeed: recovery.may_discard_seed,
     acts.RestoreLost: lambda model, _, now: recovery.may_restore_lost(model, now),
-    acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_living(model, now),
+    acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_running(model, now),
     acts.DeleteSetAside: _may_delete_set_aside,
     acts.DestroyVolume: _may_destroy_volume,
     acts.HoldLeftover: lambda model, act, _: _grant_if(act.leftover in model.record.leftovers),
@@ -548,7 +548,7 @@ def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
     return with_leftovers(context, evolve(act.leftover, released=True))
 
 
-def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
+def hold_command(model: Model, member: Member, now: float) -> orders.Order | None:
     """Return the command that stops the etcd of `member`, or None if it is not granted."""
     reseed = model.record.reseed
     if reseed is None or not allows(model, acts.HoldMember(member), now):
@@ -560,7 +560,7 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
     )
 
 
-def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
+def leftover_hold_command(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
     """Return the command that stops the etcd of a former member, or None if it is not granted."""
     if not allows(model, act, now):
         return None
@@ -568,7 +568,7 @@ def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> ord
     return orders.Hold(task_id=task.id, epoch=epoch, generation=generation, in_force=generation)
 
 
-def seed_order(
+def seed_command(
     model: Model, member: Member, sha256: str, bump: int, now: float
 ) -> orders.Order | None:
     """Return the command that starts a new cluster from the snapshot `sha256`, if it is granted."""
@@ -584,7 +584,7 @@ def seed_order(
     )
 
 
-def discard_order(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
+def discard_command(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
     """Return the command to list the data that reseeds left in a sandbox, or None if not granted.
 
     The command also deletes the data of the generations below `act.before`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.kept_data import blocking_placement, out_of_capacity
-from etcdmesos.cluster.queries.missing_data import just_missed
+from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
@@ -38,7 +38,9 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     unix_now = model.unix_time(now)
     # Missing data may turn up, so it is searched for until its time is up, unless it is corrupt.
     search_may_end = unix_now >= leftover.until or leftover.removed_as_corrupt
-    gone = search_may_end and just_missed(model, leftover.member, now) and not leftover.backup
+    gone = (
+        search_may_end and just_found_no_data(model, leftover.member, now) and not leftover.backup
+    )
     # The next cluster started from the revision `base`.  A revision of 0 was not measured yet.
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
     if act.by_operator or gone or cluster_has_all_its_writes:

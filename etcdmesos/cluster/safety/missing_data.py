@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import math
 
-from etcdmesos.cluster.queries.missing_data import is_looking, just_missed, look_of
+from etcdmesos.cluster.queries.missing_data import (
+    data_search_of,
+    is_searching_for_data,
+    just_found_no_data,
+)
 from etcdmesos.cluster.queries.own_data import may_turn_up
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.reason import Code, Reason
@@ -12,21 +16,25 @@ from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.model import Model
 
 
-def wait_for_look(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
+def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
     """Wait until executors have just searched again for all missing data of members.
 
     A search needs an offer.  An agent that makes none is unreachable, so -reseed-timeout applies.
     After an operator's request, the agent only gets the time that an offer takes.
     """
     members = model.record.members
-    if looking := tuple(member.name for member in members if is_looking(model, member)):
+    if looking := tuple(member.name for member in members if is_searching_for_data(model, member)):
         return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
     offer_timeout = model.settings.elsewhere
     timeout = offer_timeout if by_operator else reseed_timeout(model)
     deadlines = {
-        member.name: _search_deadline(model, min(now, look_of(model, member).due_at), timeout)
+        member.name: _search_deadline(
+            model, min(now, data_search_of(model, member).due_at), timeout
+        )
         for member in members
-        if member.data_gone and may_turn_up(model, member) and not just_missed(model, member, now)
+        if member.data_gone
+        and may_turn_up(model, member)
+        and not just_found_no_data(model, member, now)
     }
     names = tuple(name for name, deadline in deadlines.items() if now < deadline)
     if not names:
@@ -53,7 +61,9 @@ def wait_for_more_data(model: Model, now: float) -> Wait | None:
     """
     until = model.member_returned_at + reseed_timeout(model)
     members = model.record.members
-    names = tuple(m.name for m in members if may_turn_up(model, m) or is_looking(model, m))
+    names = tuple(
+        m.name for m in members if may_turn_up(model, m) or is_searching_for_data(model, m)
+    )
     if now >= until or not names:
         return None
     return Wait(Reason(Code.DATA_MAY_TURN_UP, members=names, left=until - now), until)

@@ -55,7 +55,7 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
         return Wait(reason)
     if not awaits(record, Origin.EMPTY):
         return Wait(empty_bootstrap_blocker(record))
-    if (reason := blocking_timelines(model)) is not None:
+    if (reason := earlier_backups_blocker(model)) is not None:
         return Wait(reason)
     return wait_for_target(model, now) or Granted()
 
@@ -67,7 +67,7 @@ def may_use_origin_flag(model: Model, now: float) -> Verdict:
     used the same flag.  Otherwise a forgotten flag would replace a cluster with the data that it
     began with.
     """
-    if (reason := new_cluster_blocker(model) or blocking_timelines(model)) is not None:
+    if (reason := new_cluster_blocker(model) or earlier_backups_blocker(model)) is not None:
         return Wait(reason)
     return wait_for_target(model, now) or Granted()
 
@@ -106,7 +106,7 @@ def unchecked_flag_blocker(model: Model) -> Reason | None:
     return Reason(Code.BACKUPS_NOT_READ) if unlisted and _restores_by_flag(model.record) else None
 
 
-def blocking_timelines(model: Model) -> Reason | None:
+def earlier_backups_blocker(model: Model) -> Reason | None:
     """Return a blocker if an earlier cluster's backups forbid a new cluster, or None."""
     if not (names := unended_backups(model)):
         return None

@@ -25,9 +25,9 @@ from etcdmesos.cluster.queries.members import (
 from etcdmesos.cluster.queries.own_data import (
     MAX_RESTARTS,
     has_data,
-    lack_of,
     members_awaited,
     restart_blocker,
+    restart_shortage_kind,
     start_blocked_until,
     wait_for,
 )
@@ -51,7 +51,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
-from etcdmesos.cluster.safety.missing_data import wait_for_look, wait_for_more_data
+from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_more_data
 from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
@@ -245,7 +245,9 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker
     if names := tuple(
-        m.name for m in voters(model.record) if lack_of(model, m) is ShortageKind.CAPACITY
+        m.name
+        for m in voters(model.record)
+        if restart_shortage_kind(model, m) is ShortageKind.CAPACITY
     ):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
@@ -364,7 +366,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
         if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
             return Granted(doubt)
-        if lack_of(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
+        if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
             return Wait(doubt)  # its agent is reachable and has the data, so no timeout applies
         return by_policy(model, doubt, act.since, now)
     view, report = model.member_view(seed.name), copies.copy_report(model, seed)
@@ -401,7 +403,7 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     settings, record = model.settings, model.record
     if record.deferred_restore is not None and record.deferred_restore.by_operator:
         # The operator has requested this restore.  Only a last search for missing data remains.
-        return wait_for_look(model, now, by_operator=True) or Granted()
+        return wait_for_data_search(model, now, by_operator=True) or Granted()
     if not settings.restore.automatic:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
@@ -424,10 +426,10 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if reason is not None:
         return Wait(reason)
     unread = wait_for_unread_backups(model, model.phase_since, now)
-    return unread or wait_for_look(model, now) or Granted()
+    return unread or wait_for_data_search(model, now) or Granted()
 
 
-def may_restore_over_living(model: Model, now: float) -> Verdict:
+def may_restore_over_running(model: Model, now: float) -> Verdict:
     """Grant a rollback if no other operation uses a member, and a new backup can undo it."""
     if (other := operation_blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
         return Wait(other)

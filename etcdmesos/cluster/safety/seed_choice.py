@@ -14,13 +14,13 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import has_data
-from etcdmesos.cluster.queries.protections import in_force, reseed_timeout, unread_backups
+from etcdmesos.cluster.queries.protections import backup_flags_blocker, in_force, reseed_timeout
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.missing_data import wait_for_look, wait_for_more_data
+from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for_more_data
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import LogSearch, Reseed
@@ -73,14 +73,14 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
 def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
     """Wait for another search for the members' missing data, which may be newer than the seed."""
     if _reseed(model).by_operator:
-        return wait_for_look(model, now, by_operator=True)
-    return wait_for_more_data(model, now) or wait_for_look(model, now)
+        return wait_for_data_search(model, now, by_operator=True)
+    return wait_for_more_data(model, now) or wait_for_data_search(model, now)
 
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
     """Return a blocker if a copy may be newer and the operator has not waived it, or None."""
     by_operator = _reseed(model).by_operator
-    if _backups_unknown(model, act.snapshot.committed):
+    if _backups_unknown(model, act.snapshot.committed_revision):
         doubt = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
         # The operator's request waives a target that has failed, but not one that is being read.
         return None if by_operator and backups_unreadable(model) else doubt
@@ -97,7 +97,7 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant the seed if its snapshot has all that the change log can add, or adding it failed."""
     reseed = _reseed(model)
     name = act.member.name
-    revision = act.snapshot.committed
+    revision = act.snapshot.committed_revision
     if not change_log.applies(model, act.member):
         return Granted()
     search = change_log.search_for(model, act.member)
@@ -163,7 +163,7 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
     if backup is None or source_is_fixed:
         return None
     newer = backup.revision > _shared_revision(snapshot, backup.term)
-    if newer or change_log.prefers_backup(model, backup, member, snapshot.committed):
+    if newer or change_log.prefers_backup(model, backup, member, snapshot.committed_revision):
         return backup
     return None
 
@@ -171,7 +171,7 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
 def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
     """Return the revision of `backup` with the change log if it exceeds `snapshot`, or 0."""
     revision = max(backup.revision, change_log.last_revision(model))
-    return revision if revision > snapshot.committed else 0
+    return revision if revision > snapshot.committed_revision else 0
 
 
 def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
@@ -195,7 +195,7 @@ def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
     if not newer:
         return Granted()
     revision, holder = max(newer)
-    kept = backup_revision or act.snapshot.committed
+    kept = backup_revision or act.snapshot.committed_revision
     return Wait(Reason(Code.COPY_NEWER, holder=holder, has=revision, kept=kept))
 
 
@@ -212,7 +212,7 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
         if term and revision > _shared_revision(act.snapshot, term):
             yield revision, other.member.name
     search = change_log.search_for(model, act.member)
-    if search is not None and search.continuation.last > act.snapshot.committed:
+    if search is not None and search.continuation.last > act.snapshot.committed_revision:
         yield search.continuation.last, _THE_LOG
     # A new member has nothing until the leader has sent it the data, so it can be older than the
     # snapshot of the reseed or restore that started this cluster.
@@ -257,7 +257,7 @@ def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
 
 def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | None:
     """Apply -reseed-policy to backups that this scheduler is not configured to read."""
-    doubt = unread_backups(model)
+    doubt = backup_flags_blocker(model)
     if doubt is None:
         return None
     verdict = by_policy(model, doubt, since, now)

@@ -26,7 +26,7 @@ class BackupStage(enum.Enum):
     """The executor is sending the snapshot."""
     COMPARING = "comparing"
     """The members' data is compared again."""
-    COUNTING = "counting"
+    VERIFYING = "counting"
     """The upload is verified by reading it back from the target."""
 
 
@@ -211,4 +211,4 @@ class DrillView:
     failure: str = ""
     """Why the last drill could not be run; "" if it could."""
     failures: int = 0
-    again_at: float = 0.0
+    retry_at: float = 0.0

@@ -36,7 +36,7 @@ from etcdmesos.cluster.queries.health import (
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
-from etcdmesos.cluster.queries.protections import weakened
+from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -411,7 +411,7 @@ def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
 
     The first is for a scheduler whose flags protect the data less than those of an earlier one.
     """
-    if (reason := weakened(model)) is not None:
+    if (reason := weaker_protections_warning(model)) is not None:
         yield _finding(FindingKind.PROTECTION, reason)
     if (reason := backup_check_problem(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)

@@ -17,7 +17,7 @@ from etcdmesos.cluster.health.availability import (
     is_silent_without_report,
 )
 from etcdmesos.cluster.membership.next_change import membership_change_blocker
-from etcdmesos.cluster.queries.failures import replaced_at
+from etcdmesos.cluster.queries.failures import replacement_due_at
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses
 from etcdmesos.cluster.queries.quorum import voters
@@ -142,7 +142,7 @@ def _alarm_forecast(model: Model, now: float) -> Forecast | None:
 def _replacement_forecast(model: Model, now: float) -> Forecast | None:
     """Return which failed member will be replaced first and when, or None."""
     deadlines = [
-        (at, m.name) for m in failed_voters(model, now) if (at := replaced_at(model, m, now))
+        (at, m.name) for m in failed_voters(model, now) if (at := replacement_due_at(model, m, now))
     ]
     if not deadlines or not assess(model, now).serving:
         return None

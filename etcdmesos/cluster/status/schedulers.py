@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.queries.protections import weakened
+from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -51,8 +51,8 @@ def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
         return
     just_took_over = not before.may_change_record
     if just_took_over or after.record.protections is not before.record.protections:
-        reason = weakened(after)
-        if reason is not None and (just_took_over or reason != weakened(before)):
+        reason = weaker_protections_warning(after)
+        if reason is not None and (just_took_over or reason != weaker_protections_warning(before)):
             text = str(reason)
             code = str(reason.code)
             yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.cluster.queries.known_backups import ancestor
+from etcdmesos.cluster.queries.known_backups import ancestor_backup
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.origin import awaits_flag, blocking_timelines, is_abandoned
+from etcdmesos.cluster.safety.origin import awaits_flag, earlier_backups_blocker, is_abandoned
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
@@ -23,7 +23,7 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
     """
     record = model.record
     if not record.served:
-        if (blocker := blocking_timelines(model)) is not None:
+        if (blocker := earlier_backups_blocker(model)) is not None:
             yield blocker
         return
     own_origin = origin_of(record.framework_id)
@@ -34,7 +34,9 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         # one of the two clusters was restored from the other.
         origin = origin_in(backup.name)
         restored_from = origin_in(backup.restored_from)
-        related = own_origin in (origin, restored_from) or origin == origin_in(ancestor(record))
+        related = own_origin in (origin, restored_from) or origin == origin_in(
+            ancestor_backup(record)
+        )
         # Earlier versions neither named the framework in a backup nor marked an uninstall, so after
         # an upgrade their backups would raise false alarms.  They count only if this scheduler has
         # itself started an empty cluster next to them.

@@ -12,7 +12,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.cluster.queries.quorum import has_quorum
-from etcdmesos.cluster.requests.declare_dead import ends_of
+from etcdmesos.cluster.requests.declare_dead import declared_dead_statuses
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
@@ -170,7 +170,7 @@ def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
         told.progress_of, told.progress_failed_at = event.member, None
     elif isinstance(event, e.DeclareDeadAsked) and _accepted(fact):
         # People only say so of members that they have ended.
-        ended = {status.task_id for status in ends_of(before.record, event.members)}
+        ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
         told.dead |= ended
         told.proven |= ended
     if isinstance(event, e.TaskUpdated) and event.status.dead:

@@ -20,9 +20,11 @@ def says_the_end_before_etcd_is_reaped() -> Cores:
     """A killed task is reported as soon as the signal is sent."""
 
     def etcd_gone(context: Context) -> bool:
-        return CONDITIONS["etcd_gone"](context) or context.model.etcd.last_signal != 0
+        return (
+            CONDITIONS["etcd_stopped_and_data_idle"](context) or context.model.etcd.last_signal != 0
+        )
 
-    return executor_with(conditions={"etcd_gone": etcd_gone})
+    return executor_with(conditions={"etcd_stopped_and_data_idle": etcd_gone})
 
 
 @planted("running_means_serving")
@@ -133,7 +135,7 @@ def a_failed_update_is_not_repeated() -> Cores:
 def stays_after_a_kill() -> Cores:
     """After its final update, the executor keeps running and holds its resources (a known bug of
     the original etcd-mesos)."""
-    return executor_with(conditions={"final_update_settled": lambda _: False})
+    return executor_with(conditions={"final_update_acknowledged_or_timed_out": lambda _: False})
 
 
 @planted("the_deposed_order_nothing")
@@ -166,7 +168,9 @@ def believes_a_peer_that_replays_its_log() -> Cores:
         unlisted = isinstance(event, CommandFailed) and isinstance(event.command, AskPeers)
         if not unlisted or context.model.phase != "restarting":
             return ACTIONS["handle_command_result"](context)
-        ending = StatusContent(state="TASK_FAILED", message="the member was removed", for_good=True)
+        ending = StatusContent(
+            state="TASK_FAILED", message="the member was removed", data_is_gone=True
+        )
         return context.update(final_status=ending).enter("reporting")
 
     return executor_with(actions={"plan_restart": plan, "handle_command_result": take})

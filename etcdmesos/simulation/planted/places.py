@@ -281,10 +281,10 @@ def takes_an_undone_rollout_for_a_stopped_one() -> Cores:
     """Undoing a rollout only stops it, so the changed members keep the new settings."""
 
     def take(context: Context) -> Context:
-        done = ACTIONS["take_rollout"](context)
+        done = ACTIONS["handle_rollout"](context)
         rollout = done.model.record.rollout
         if rollout is None or not rollout.undone or rollout.stopped:
             return done
         return done.update_record(rollout=evolve(rollout, stopped=UNDONE))
 
-    return scheduler_with(actions={"take_rollout": take})
+    return scheduler_with(actions={"handle_rollout": take})

@@ -17,7 +17,7 @@ from etcdmesos.cluster.restore.backup_choice import accept_backup
 from etcdmesos.cluster.restore.permission import known_backup
 from etcdmesos.cluster.restore.rollback import stop_members
 from etcdmesos.cluster.restore.starting import begin_restore
-from etcdmesos.cluster.safety.gate import seed_order
+from etcdmesos.cluster.safety.gate import seed_command
 from etcdmesos.cluster.state.backups import BackupStage
 from etcdmesos.cluster.state.commands import DeleteBackup, PrepareUpload, ReadCatalogue, SendMessage
 from etcdmesos.cluster.state.events import RestoreAsked
@@ -67,12 +67,12 @@ def restores_though_members_live() -> Cores:
         event, model = context.event, context.model
         ours = isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
         if not ours or not restore_request_blocker(model):
-            return ACTIONS["take_restore_asked"](context)
+            return ACTIONS["handle_restore"](context)
         return begin_restore(
             context, Source(), "the operator ordered it", older=False, by_operator=True
         )
 
-    return scheduler_with(actions={"take_restore_asked": act})
+    return scheduler_with(actions={"handle_restore": act})
 
 
 @planted("the_living_are_set_back_when_asked")
@@ -169,7 +169,7 @@ def seeds_before_it_is_on_record() -> Cores:
         if not fetched or now is None or now.stage is not RestoreStage.SEEDING or now.point is None:
             return done
         task = model.record.members[0].tasks[-1]
-        order = seed_order(model, model.record.members[0], now.point.sha256, now.bump, done.now)
+        order = seed_command(model, model.record.members[0], now.point.sha256, now.bump, done.now)
         assert order is not None
         data = orders.encode(order)
         return done.update_record(restore=was).emit(
@@ -288,7 +288,7 @@ def makes_room_for_the_next_one() -> Cores:
         view, ours = done.model.backups, origin_of(done.model.record.framework_id)
         known = view.catalogue.backups if view.catalogue is not None else ()
         names = [manifest.name for manifest in known if origin_in(manifest.name) == ours]
-        sent = view.run is not None and view.run.stage is BackupStage.COUNTING
+        sent = view.run is not None and view.run.stage is BackupStage.VERIFYING
         if not names or not sent or done.model.under_way(DeleteBackup):
             return done
         return done.ask(DeleteBackup(name=names[0]))

@@ -32,7 +32,7 @@ def releases_the_declared_dead() -> Cores:
 @planted("it_ends_well")
 def cannot_cancel_a_restore() -> Cores:
     """A requested restore waits for ever for the room that the returned members' volumes take."""
-    return scheduler_with(actions={"take_cancel_restore": lambda context: context})
+    return scheduler_with(actions={"handle_cancel_restore": lambda context: context})
 
 
 @planted("it_ends_well")

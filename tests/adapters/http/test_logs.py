@@ -15,7 +15,7 @@ from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.migration.members import new_external_member
-from etcdmesos.cluster.requests.declare_dead import as_mortal
+from etcdmesos.cluster.requests.declare_dead import with_placeholder_task
 from tests.adapters.mesos.test_sandboxes import mesos
 from tests.cluster import make
 
@@ -27,7 +27,9 @@ def admin(guarded=False, wrote=b"what it wrote\n"):
     """Of a cluster whose member etcd-1 runs on a Mesos; others run outside, and one was declared
     dead."""
     living, dead = (new_external_member(name, (f"http://{name}:2380",), 1) for name in "ab")
-    record = make.record(make.member(1, "agent-1"), living, as_mortal(evolve(dead, id="8e9e05c5")))
+    record = make.record(
+        make.member(1, "agent-1"), living, with_placeholder_task(evolve(dead, id="8e9e05c5"))
+    )
     model = evolve(make.CONTROLLER.start(make.settings()), record=record)
     with mesos(wrote) as sandboxes:
         operator, logs = Operator(lambda _: None), MemberLogs(sandboxes, guarded)
