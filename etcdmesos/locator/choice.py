@@ -79,8 +79,8 @@ class Cluster:
         """Return the cluster with loopback client URLs replaced by ones that work elsewhere.
 
         etcd advertises localhost by default, but on a client's machine another server may listen
-        there.  A voter that has no other URL gets the one that the scheduler announced for its ID,
-        or else the host of its peer URL.
+        there.  A voter with only loopback URLs gets its entry in `announced_urls`, which the
+        scheduler reports by member ID.  Without an entry, the host of its peer URL is used.
         """
         voters = tuple(
             _with_remote_urls(voter, announced_urls.get(voter.id, "")) for voter in self.voters
@@ -145,8 +145,8 @@ def merge_partial_lists(
 ) -> Sequence[MemberList]:
     """Merge partial member lists, in which each voter lists only itself, into one per cluster.
 
-    A voter of the `previous` cluster whose client URL is in `silent_urls` stays in the result, just
-    as an unresponsive member stays in etcd's own list.
+    `silent_urls` are the client URLs that did not respond.  Their voters are copied from the
+    `previous` result, just as an unresponsive member stays in etcd's own list.
     """
     by_cluster_id: dict[str, MemberList] = {}
     for listing in lists:
@@ -173,7 +173,7 @@ def merge_partial_lists(
 
 
 def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberList:
-    """Return `listing` with those of `others` that it does not have yet, sorted by ID."""
+    """Return `listing` with the members in `others` added, sorted by ID.  Existing entries win."""
     members = {member.id: member for member in (*others, *listing.members)}
     return evolve(listing, members=tuple(members[member_id] for member_id in sorted(members)))
 
@@ -181,10 +181,9 @@ def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberL
 def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: str) -> Cluster:
     """Return the current cluster from the members' `answers`.  Raises NotFound.
 
-    `current_id` is the ID of the current cluster: the one that the scheduler last announced, or
-    else the first one that was found.  If it is "", any cluster that responds is accepted, unless
-    several do.  After a reseed the old members may still run somewhere, and only the scheduler can
-    tell which cluster is current.
+    `current_id` is the cluster ID that the scheduler last announced, or else the first ID that was
+    found.  If it is "", exactly one cluster must respond.  After a reseed the old members may still
+    run somewhere, and only the scheduler can tell which cluster is current.
 
     `last_found_id` is the ID that the last successful lookup returned, or "".
     """

@@ -54,9 +54,9 @@ def mounts_for_old_sandbox(sandbox: str, agent_id: str, framework_id: str) -> tu
 
     The result is empty if the path of `sandbox` does not include the agent's work directory.
 
-    The mounted directory also contains the new sandbox.  So it exists even if the agent has deleted
-    the old one, the data can be moved by a rename, and the sandboxes of any tasks in between are
-    visible.
+    The mount is a common parent of the old and the new sandbox.  That directory exists even if the
+    agent has deleted the old sandbox.  It also lets the data be moved by a rename, and shows the
+    sandboxes of any tasks that ran in between.
     """
     match = _SANDBOX_PATH.fullmatch(sandbox)
     if match is None:
@@ -70,10 +70,10 @@ def mounts_for_old_sandbox(sandbox: str, agent_id: str, framework_id: str) -> tu
 
 
 def absolute_sandbox_path(sandbox: str, neighbour: str) -> str:
-    """Return the full path of `sandbox`, using the work directory in the path of `neighbour`.
+    """Prefix a relative `sandbox` path, `slaves/…`, with the agent's work directory.
 
-    `neighbour` is another sandbox on the same agent.  `sandbox` is returned unchanged if it is not
-    relative to the work directory, or if `neighbour` does not reveal that directory.
+    That directory is read from `neighbour`, the path of another sandbox on the same agent.  If
+    `neighbour` does not contain it, `sandbox` is returned unchanged.
     """
     match = _SANDBOX_PATH.fullmatch(neighbour)
     return match["work_dir"] + sandbox if match and sandbox.startswith("slaves/") else sandbox

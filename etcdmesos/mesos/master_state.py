@@ -57,7 +57,7 @@ class ListedFramework:
     """The completed tasks that the master still remembers."""
 
     def with_tasks(self, tasks: Iterable[ListedTask]) -> ListedFramework:
-        """Return a copy whose only tasks are `tasks`, without setting completed ones apart."""
+        """Return a copy that lists all `tasks`, even completed ones, and has no `completed`."""
         return evolve(self, tasks=tuple(tasks), completed=())
 
 
@@ -351,7 +351,10 @@ def is_connected(agent: Mapping[str, Any]) -> bool:
 
 
 def _withheld_reason(agent: Mapping[str, Any], role: str) -> str:
-    """Return why even the agent's free resources are not offered to `role`, or "" if they are."""
+    """Return why the master offers nothing of this agent to `role`, or "" if it may.
+
+    The reason is a noun phrase for display, such as "deactivation" or "reservations for web".
+    """
     if agent.get("deactivated"):
         return "deactivation"
     if agent.get("resources", {}).get("gpus"):

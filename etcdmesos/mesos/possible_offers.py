@@ -28,7 +28,7 @@ from etcdmesos.mesos.resources import (
 class OffersParser:
     """Reads `/slaves`.  Each connected agent becomes an offer of all that is free for `role`.
 
-    Resources that are only offered to a framework count as free.
+    Resources that another framework has been offered, but does not use, count as free.
     """
 
     def __init__(self, role: str) -> None:
@@ -102,7 +102,7 @@ def _free_resources(agent: Json, role: str) -> tuple[Resource, ...]:
 def _parse_resources(listed: Iterable[Json]) -> list[Resource]:
     """Parse resources without their `allocation_info`.
 
-    Only a resource in use has that field, so it would not match the same resource in the agent's
+    Only resources in use have that field.  With it, they could not be subtracted from the agent's
     total.
     """
     return [

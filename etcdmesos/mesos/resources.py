@@ -26,7 +26,7 @@ class PortRange:
 
 
 def _is_usable_by_any_task(resource: Resource) -> bool:
-    """Return False if `resource` is revocable, a volume or separate disk, or a member's own."""
+    """Return False for revocable resources, volumes, separate disks and members' reservations."""
     tags = resource.tags
     if "revocable" in tags or "disk" in tags:
         return False
@@ -281,7 +281,7 @@ def claim_of(resource: Resource) -> Claim | None:
 def as_reserved(
     resources: Iterable[Resource], claim: Claim, role: str, principal: str
 ) -> tuple[Resource, ...]:
-    """Return `resources` as reserved for `claim`.  Those that already have a role are unchanged."""
+    """Return `resources` with the unreserved ones tagged as reserved for the member in `claim`."""
     principal_field = {"principal": principal} if principal else {}
     reservation = {**principal_field, "labels": claim.to_json()}
     return tuple(
@@ -299,7 +299,7 @@ def volume_id(resource: Resource) -> str:
 
 
 def as_volume(disk: Resource, claim: Claim, principal: str) -> Resource:
-    """Return the reserved `disk` as the persistent volume of `claim`."""
+    """Return the reserved `disk`, tagged as the persistent volume of the member in `claim`."""
     principal_field = {"principal": principal} if principal else {}
     volume = {
         "persistence": {"id": claim.volume_id, **principal_field},
@@ -324,7 +324,7 @@ def without_volume(volume: Resource) -> Resource:
 
 
 def as_unreserved(resource: Resource) -> Resource:
-    """Return a member's volume or reservation as it is offered once destroyed and unreserved."""
+    """Return `resource` as Mesos will offer it once its volume and its reservation are gone."""
     tags = (without_volume(resource) if volume_id(resource) else resource).tags
     unreserved_tags = {
         **{key: value for key, value in tags.items() if key != "reservation"},
@@ -358,12 +358,12 @@ def merge_scalars(resources: Iterable[Resource]) -> tuple[Resource, ...]:
 
 
 def claimed_resources(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:
-    """Return the resources that are reserved for `claim`, including its volume."""
+    """Return the resources that are reserved for the member in `claim`, including its volume."""
     return tuple(resource for resource in resources if claim_of(resource) == claim)
 
 
 def with_claim_usable(resources: Iterable[Resource], claim: Claim | None) -> tuple[Resource, ...]:
-    """Return `resources` with those that are reserved for the member of `claim` marked as usable.
+    """Return `resources`, with the reservations of the member in `claim` marked as usable.
 
     A member's reservation is normally not usable, so that no other member takes it.  Volumes and
     separate disks are unchanged.

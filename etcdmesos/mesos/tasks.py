@@ -280,8 +280,8 @@ class TaskStatus:
     def _proves_dead(self) -> bool:
         """Return whether the task has certainly exited.
 
-        If only the master says that it is gone, its agent may just be cut off.  That status counts
-        only once it is confirmed by the member not responding either.
+        If only the master reports the task as gone, its agent may just be cut off.  Such a status
+        counts only when it is `confirmed`, which means that the etcd member does not respond.
         """
         return self.terminal and (self.confirmed or not self.presumed_gone)
 

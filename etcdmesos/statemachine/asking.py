@@ -40,7 +40,7 @@ class Asked:
         if every is None:
             delay = backoff
         elif self.failures:
-            delay = min(backoff, every)  # a retry must not come later than the next round would
+            delay = min(backoff, every)  # a retry must not wait longer than the interval
         else:
             delay = every
         return self.ended_at + delay
@@ -55,7 +55,7 @@ def commands_to_save(asked: Iterable[Asked]) -> tuple[Command, ...]:
     """Return the commands in progress that must be saved in the record.
 
     A command that is repeated with `every` is left out.  Otherwise the record would change, and be
-    saved, whenever a round of it starts or ends.
+    saved, each time that command is sent or completes.
     """
     return tuple(
         request.command for request in asked if request.under_way and request.every is None
@@ -83,17 +83,17 @@ def with_request_started(
 def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     """Return the entry of the command in progress that `event` completes, or None.
 
-    An outcome, such as CommandDone, has its command in a field.  Any other event is an observation,
-    whose attribute `ends` names only the class of command that it completes.  If several commands
-    of that class are in progress, it completes the one that equals it in all shared fields.
+    An outcome, such as CommandDone, has its command in a field.  Any other event names only a class
+    of command, in `ends`.  If several commands of that class are in progress, fields with the same
+    name decide: `Probed(host="a")` completes `Probe(host="a")`.
     """
     command = getattr(event, "command", None)
     in_progress = [request for request in asked if request.under_way]
     if isinstance(command, Command):
         return find_request(in_progress, command)
     candidates = [request for request in in_progress if isinstance(request.command, event.ends)]
-    # A command with an `order_key` must always match.  Completing it by mistake would release its
-    # key while it can still take effect.
+    # With an `order_key`, compare the fields even for a single candidate.  Completing a command by
+    # mistake would release its key while the command can still take effect.
     any_is_ordered = any(request.command.order_key is not None for request in candidates)
     if len(candidates) > 1 or any_is_ordered:
         candidates = [request for request in candidates if _matches_observation(request, event)]
@@ -101,7 +101,7 @@ def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
 
 
 def _matches_observation(request: Asked, event: Event) -> bool:
-    """Return whether `event` completes this class of command and equals it in all shared fields."""
+    """Return whether the command has a class in `event.ends`, and their shared fields are equal."""
     command = request.command
     if not isinstance(command, event.ends):
         return False
@@ -114,7 +114,7 @@ def with_request_completed(
 ) -> tuple[Asked, ...]:
     """Return `asked` after `event` has completed the command of the entry `known`.
 
-    A successful command is dropped unless it is repeated, and so are stale entries.
+    Stale entries are dropped.  So is a successful command, unless it is periodic.
 
     If an observation matches several commands, all of them count as completed and may be sent
     again.  Otherwise, a command whose observation was attributed to another one would stay in
@@ -127,8 +127,8 @@ def with_request_completed(
     is_repeated = known.every is not None
     has_order_key = known.command.order_key is not None
     if is_repeated and has_order_key and isinstance(event, CommandUnknown):
-        # After a timeout, the command holds its key for `longest_delay`.  Start the wait for the
-        # next round only then, or a poll that keeps timing out would never release the key.
+        # After a timeout, the command holds its `order_key` for `longest_delay`.  Start the retry
+        # delay only afterwards, or a poll that keeps timing out would never release the key.
         completed = _mark_completed(known, now + known.command.longest_delay)
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(completed, failures=known.failures + 1, reason=event.reason))

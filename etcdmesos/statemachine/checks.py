@@ -144,7 +144,7 @@ def _causes_state_change(controller: AnyController, model: Any, event: Event, no
 
 
 def _late_outcome_advice(command: Command, event: Event, trigger: str) -> str:
-    """Return how to correct a chart in which a late outcome of `command` ends the wrong state."""
+    """Return the advice that ends "the outcome of X, requested while A, ends B: <advice>"."""
     if isinstance(event, OUTCOMES):
         own_trigger = outcome_name(type(command), type(event))
         if trigger != own_trigger:  # the chart uses a shared trigger, such as `command_done`

@@ -211,16 +211,16 @@ class StepContext(Generic[M]):
         return context
 
     def _ask_one(self, command: Command, every: float | None) -> Self:
-        """Send `command`, unless it is in progress, is not due yet, or must wait for its key."""
+        """Send `command`, unless it is in progress, is not due yet, or its `order_key` is busy."""
         requests = self.model.commands_asked
         previous = find_request(requests, command)
         if previous is not None and previous.under_way:
             return self
         if previous is not None and self.now < previous.due_at(every):
-            # A command that waits for a retry keeps its place among those with its `order_key`.
-            # A repeated one does not: it always has a next round, so it would block them forever.
-            is_repeated = every is not None
-            context = self if is_repeated else self._defer(command)
+            # While a command waits for a retry, later commands with its `order_key` wait too.  A
+            # periodic command is exempt: it is always due again, so it would block them forever.
+            is_periodic = every is not None
+            context = self if is_periodic else self._defer(command)
             return context.wake_by(previous.due_at(every))
         if self._must_wait(command):
             return self._defer(command)
@@ -229,9 +229,9 @@ class StepContext(Generic[M]):
         )
 
     def _must_wait(self, command: Command) -> bool:
-        """Return whether a `reconcile` action must hold `command` back because its key is in use.
+        """Return whether a `reconcile` action must skip `command` because its `order_key` is busy.
 
-        Such a command is not queued, because the state may want another one when the key is free.
+        The command is not queued: by the time the key is free, the state may no longer want it.
         """
         key = getattr(command, "order_key", None)
         if key is None or self.deferred is None:  # `deferred` is None outside `reconcile` actions
@@ -242,7 +242,7 @@ class StepContext(Generic[M]):
         return key_used_in_this_step or blocks(queue_of(self.model), command)
 
     def _defer(self, command: Command) -> Self:
-        """Keep an unsent command's place, so that no later command with its key overtakes it."""
+        """Note that `command` is waiting, so no later command with its `order_key` overtakes it."""
         # `deferred` is None outside `reconcile` actions.
         if command.order_key is None or self.deferred is None:
             return self

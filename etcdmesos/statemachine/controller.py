@@ -87,7 +87,7 @@ class Controller(Generic[C, M, R]):
 
         `events` are the classes that adapters post, and `commands` are the classes that actions
         request.  Both default to the classes in `functions`.  If event classes are known, the chart
-        must name each of them.  It may also name only the events in `step.py` and command outcomes.
+        must name each of them.  Its other events must be those in `step.py`, or command outcomes.
 
         Pass the model's class as `model` to check now that RecordText can store it.
         """
@@ -293,10 +293,10 @@ def _own_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K
 
 
 def react(chart: Chart[C], context: C) -> C:
-    """Apply the context's event, settle the state, and run the `reconcile` actions.
+    """Apply the context's event, then the automatic transitions, then the `reconcile` actions.
 
     Raises IllegalEvent if the chart declares the event impossible in the model's state, and
-    InvariantBroken if the state does not settle.
+    InvariantBroken if the automatic transitions keep changing the state.
     """
     if queue := queue_of(context.model):
         context = _with_queue(context, advance_queue(queue, context.event, context.now))
@@ -305,8 +305,8 @@ def react(chart: Chart[C], context: C) -> C:
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
         if context.model.phase == state:
-            # The state has settled.  `deferred` is a tuple while the `reconcile` actions run, and
-            # None during transitions.  That is how `ask` knows who is calling it.
+            # The state has settled.  `deferred` also tells `ask` who is calling it: it is a tuple
+            # in `reconcile` actions, and None in transitions.
             context = _fire(chart, RECONCILE, with_fields(context, {"deferred": ()}))
             if context.recheck:  # an action has called `check_again`
                 context = _fire(chart, AUTOMATIC, with_fields(context, {"deferred": None}))
@@ -315,7 +315,7 @@ def react(chart: Chart[C], context: C) -> C:
 
 
 def _apply_ordering(context: C) -> C:
-    """Hold back the commands whose key is in use, and send those whose key has become free."""
+    """Send only one command at a time for each `order_key`, and queue the others."""
     queue = queue_of(context.model)
     if not queue and all(item.order_key is None for item in context.commands):
         return context
@@ -335,8 +335,8 @@ def _with_queue(context: C, queue: Queue) -> C:
 def _apply_event(chart: Chart[C], context: C) -> C:
     """Apply the context's event.
 
-    The outcome of a requested command uses its own trigger, such as `fence_done`, if the chart has
-    one.  A built-in event that the chart does not name has no transition, but `reconcile` runs.
+    The success of a Fence command fires `fence_done` if the chart has that trigger, and otherwise
+    `command_done`.  A built-in event that the chart does not list fires no transition.
     """
     event = context.event
     trigger = event_name(type(event))
@@ -351,8 +351,8 @@ def _apply_event(chart: Chart[C], context: C) -> C:
             context.update(commands_asked=remaining), {"ended": completed.command}
         )
     if isinstance(event, OUTCOMES) and isinstance(event.command, Exit):
-        # Exit has an outcome only if its step could not be saved.  Exit anyway, because that is no
-        # worse than a crash.
+        # An Exit fails only if the record could not be saved first.  Exit anyway, because that is
+        # no worse than a crash.
         return context.emit(event.command)
     if isinstance(event, OUTCOMES):
         if completed is not None:

@@ -241,7 +241,7 @@ class _Reader:
     ) -> Iterable[Transition]:
         """Yield a transition for each trigger of each entry in `data`.
 
-        If `trigger` is given, the entries have no trigger of their own, and all use that one.
+        If `trigger` is given, it applies to every entry, and the entries must not name a trigger.
         """
         required = {"source", "why"} if trigger else {"trigger", "source", "why"}
         for reader, entry_label, entry in self.entries(data, label):
@@ -282,7 +282,7 @@ class _Reader:
     def no_transitions(
         self, data: Any, label: str, states: Iterable[str]
     ) -> tuple[NoTransition, ...]:
-        """Read the entries under `ignored` or `impossible`.  Each trigger gets its own result."""
+        """Read the entries under `ignored` or `impossible`, as one NoTransition per trigger."""
         results = []
         for reader, entry_label, entry in self.entries(data, label):
             keys = reader.keys(entry, entry_label, {"trigger", "source", "why"}, optional=set())
@@ -372,7 +372,7 @@ def _cell_problems(definition: Definition) -> Iterable[Problem]:
             no_transition_places.setdefault((state, entry.trigger), []).append(entry.place)
     for state in definition.states:
         for event in definition.events:
-            cell = f"({state}, {event})"
+            pair = f"({state}, {event})"
             transitions = definition.transitions_of(state, event)
             places = no_transition_places.get((state, event), [])
             # All transitions of the pair together count as one definition.
@@ -380,12 +380,12 @@ def _cell_problems(definition: Definition) -> Iterable[Problem]:
             # The controller's own triggers need no entry: without one, the state just stays.
             if times_defined == 0 and event not in definition.automatic:
                 place = definition.place("events", event)
-                yield place, f"{cell} has no transition, and is neither ignored nor impossible"
+                yield place, f"{pair} has no transition, and is neither ignored nor impossible"
             elif times_defined > 1:
-                yield places[-1], f"{cell} is defined twice"
+                yield places[-1], f"{pair} is defined twice"
             elif transitions:
                 for transition, problem in _order_problems(transitions, definition):
-                    yield transition.place, f"{cell}: {problem}"
+                    yield transition.place, f"{pair}: {problem}"
 
 
 def _order_problems(

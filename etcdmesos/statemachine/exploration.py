@@ -90,7 +90,7 @@ def explore(
     The counterexample is the shortest of those with the fewest faults.
 
     Each of `events` occurs at most once in a run.  A run has at most `faults` faults, which include
-    crashes if `crashes` is true.  By default it has one, and if that loses a command's
+    crashes if `crashes` is true.  The default is one fault.  If that fault loses a command's
     response, the next command may also fail.  Time after `seconds` is not explored.  The other
     arguments are those of `faulty_world`.
 
@@ -144,8 +144,8 @@ class _Bounds:
     def shortest_downtime(self) -> float:
         """Return the shortest downtime after a crash that the search tries.
 
-        A restart with no downtime is tried only if `seconds` is limited, because even a quick
-        restart could then use up the time that is left.
+        If `seconds` is limited, even a quick restart could use up the remaining time.  Only then
+        does the search also try a restart with no downtime.
         """
         return QUICK_RESTART if self.seconds == math.inf else 0.0
 
@@ -296,7 +296,7 @@ _Path = tuple[_Move, ...]
 
 
 class _Search:
-    """Searches in rounds, one for each number of faults and downtime, and each breadth-first.
+    """Searches breadth-first: all paths without a fault, then all with one fault, and so on.
 
     The first error therefore has the fewest faults, and a state needs no second visit.
     """
@@ -316,24 +316,35 @@ class _Search:
         self._known_to_settle: set[int] = set()
 
     def run(self) -> Counterexample | None:
-        """Visit every state, and check that the controller settles from it."""
+        """Visit every reachable state, and return the first error with its steps, or None.
+
+        A round holds the paths with the same number of faults and downtime after crashes.  The
+        round with the fewest faults is searched first, so that the reported error is the simplest.
+        Searching one round adds paths with more faults to later rounds.
+        """
         self._enqueue(self._root, (_Move(_Process._start),))
         while self._rounds:
-            key = min(self._rounds)
-            if counterexample := self._search_round(self._rounds[key]):
+            faults_and_downtime = min(self._rounds)
+            if counterexample := self._search_round(self._rounds[faults_and_downtime]):
                 return counterexample
-            del self._rounds[key]
+            del self._rounds[faults_and_downtime]
         return None
 
     def _enqueue(self, before: _Process, path: _Path) -> None:
-        """Add `path` to the round for its faults.  `before` is the process before its last move."""
+        """Queue `path` with the other paths that have the same number of faults and downtime.
+
+        `before` is the process before the path's last move.
+        """
         faults = (*before.faults, *path[-1].faults)
-        key = (len(faults), sum(fault.downtime for fault in faults))
+        faults_and_downtime = (len(faults), sum(fault.downtime for fault in faults))
         entry = (len(path), next(self._tie_breaker), before, path)
-        heapq.heappush(self._rounds.setdefault(key, []), entry)
+        heapq.heappush(self._rounds.setdefault(faults_and_downtime, []), entry)
 
     def _search_round(self, heap: list[tuple[int, int, _Process, _Path]]) -> Counterexample | None:
-        """Visit the states of one round, shortest path first, and return the first error."""
+        """Try the paths in `heap`, which have equally many faults, and return the first error.
+
+        Shorter paths come first.  Each new state adds its possible moves to the search.
+        """
         states: dict[int, tuple[_Process, _Path]] = {}
         while heap:
             _, _, before, path = heapq.heappop(heap)
@@ -360,7 +371,7 @@ class _Search:
         return self._check_states(states)
 
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
-        """Enqueue the last move of `path` again, with each fault at each of its saves."""
+        """Queue variants of `path` in which one save during its last move gets a fault."""
         *earlier, move = path
         # `move.saves` plans the fault of each of the move's first saves, with None for a success.
         unplanned_saves = after.saves - len(move.saves)
@@ -384,9 +395,9 @@ class _Search:
         return None
 
     def _settle(self, process: _Process) -> None:
-        """Run `process` without faults until it settles, or reaches a state known to settle.
+        """Run `process` without faults until its job is done.  Raises Broken if it never is.
 
-        The states on the way are then known to settle, too.  Raises Broken if it does not settle.
+        The states on the way are remembered, so that a later run can stop when it reaches one.
         """
         visited = set()
 
@@ -394,7 +405,7 @@ class _Search:
             visited.add(identity := process.identity(self._number))
             return identity in self._known_to_settle
 
-        # Settling goes beyond the bounds, in one order only, so it does not count as coverage.
+        # This run ignores the search's limits and tries only one order, so discard its coverage.
         process._coverage = Coverage()
         process._settle(visit_and_check)
         self._known_to_settle |= visited

@@ -117,8 +117,8 @@ class Loop(Generic[M, R]):
     def _with_missing_save(self, step: Step[M, Any]) -> Step[M, R]:
         """Add a save to a step that sends commands, if the store may not hold the model's record.
 
-        The core saves only when a step changes the record.  Fields that the program set when it
-        built the first model are no such change, so commands could be sent before they are saved.
+        The core saves only when a step changes the record.  The first model's initial values come
+        from no step, so without this, commands could be sent before those values are saved.
         """
         model = step.model
         if not isinstance(model, Durable):
@@ -168,7 +168,10 @@ class Loop(Generic[M, R]):
 
 
 def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
-    """Return `model` with an unknown outcome for the command that `event` completed."""
+    """Return `model` after the core has raised on `event`.
+
+    If the event completed a command, that command counts as finished with an unknown outcome.
+    """
     if queue := queue_of(model):
         model = with_fields(model, {queue_field(model): advance_queue(queue, event, now)})
     requests = getattr(model, "commands_asked", ())
@@ -205,7 +208,7 @@ def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) ->
 
 
 def _state_prefix(model: object) -> str:
-    """Return "while <state>, " to start a message, or "" if the model has no state."""
+    """Return the start of "while <state>, the timer is set…", or "" if the model has no state."""
     state = getattr(model, "phase", "")
     return f"while {state}, " if state else ""
 

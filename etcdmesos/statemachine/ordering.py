@@ -46,14 +46,15 @@ def queue_after_restart(commands: Iterable[Command]) -> Queue:
 
 
 def key_holders(queue: Queue) -> Iterable[Command]:
-    """Return the commands that hold their key, because they may still take effect."""
+    """Return the commands that keep their `order_key` busy, as they may still take effect."""
     return (entry.command for entry in queue if entry.stage is not Stage.WAITING)
 
 
 def blocks(queue: Iterable[Queued], command: Command) -> bool:
-    """Return whether an entry in `queue` has the same key, so that `command` must wait.
+    """Return whether `command` must wait for an entry in `queue` with the same `order_key`.
 
-    A retry does not wait for its own lost attempt, because it does not matter which one acts last.
+    A retry need not wait for an earlier attempt whose outcome was lost.  Both are the same command,
+    so their order does not matter.
     """
     for entry in queue:
         if entry.command.order_key == command.order_key:
@@ -66,7 +67,7 @@ def blocks(queue: Iterable[Queued], command: Command) -> bool:
 def advance_queue(queue: Queue, event: Event, now: float) -> Queue:
     """Return the queue without the commands that can no longer take effect after `event`.
 
-    A command with an unknown outcome stays in doubt, and holds its key, for its `longest_delay`.
+    A command with an unknown outcome (IN_DOUBT) stays for another `longest_delay` seconds.
     """
     sent = (Asked(command=entry.command) for entry in queue if entry.stage is Stage.SENT)
     completed = request_completed_by(sent, event)

@@ -85,9 +85,9 @@ class StoreView(Generic[R]):
             self.confirm(record)
         elif isinstance(error, SaveUnknown):
             self._uncertain = (*(other for other in self._uncertain if other != record), record)
-            # Read before the next save, but only if we know the last confirmed record.  Otherwise
-            # we would mistake the record that was there at our start for another process's.  In
-            # that case `save` reads only after a conflict, which proves that this record is gone.
+            # Read before the next save, unless no record is confirmed yet.  The store may then
+            # still hold the record from before our start, which would look like another process's
+            # write.  In that case `save` reads only after a conflict, when the old record is gone.
             self._must_read = bool(self.known)
         return error
 

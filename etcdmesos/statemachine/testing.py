@@ -149,11 +149,11 @@ class World(VirtualProcess, RuleBasedStateMachine):
             note(self._transcript)
 
     def take(self, event: Event) -> None:
-        """Process `event`, then provoke any mix-up of outcomes that has become possible.
+        """Process `event`, then fail any command whose failure the new state would misread.
 
-        If the new state would mistake the failure of a command in progress for the outcome of
-        another command, that failure is injected at once, so that the test reports it.  Random
-        choice would seldom pick the right command, state and kind of failure together.
+        A chart has a bug if it mistakes the failure of an earlier command for that of the current
+        one.  Random faults would seldom combine the right command, state and kind of failure, so
+        such a failure is injected at once.
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
@@ -173,10 +173,9 @@ class World(VirtualProcess, RuleBasedStateMachine):
         return self._random_faults.for_save(SAVE_FAULTS) if self._random_faults else None
 
     def end_in(self, event: Event, asked_while: str) -> None:
-        """Deliver `event`, which completes a command, for a subclass that does so in its own rule.
+        """Deliver an `event` that completes a command.  A subclass calls this from its own rules.
 
-        First call `forget` for the command.  It returns the state that requested the command,
-        which you pass as `asked_while`.
+        First call `forget` for the command, and pass the state that it returns as `asked_while`.
         """
         if isinstance(event, OUTCOMES):
             self._deliver(event, event.command, asked_while)
@@ -312,9 +311,9 @@ class World(VirtualProcess, RuleBasedStateMachine):
             self.end(command, "done")
 
     def _overtake(self, cause: Callable[[], None]) -> None:
-        """Call `cause`, and complete the commands that it triggers before the older ones.
+        """Call `cause`, then complete all commands in progress, newest first.
 
-        Separate rules produce this order too seldom.
+        The reaction to `cause` thus overtakes older commands, which random rules seldom achieve.
         """
         cause()
         self.commands_complete_newest_first()
@@ -350,10 +349,10 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """Called when faults stop.  Override it to `hear` what the controller needs to settle."""
 
     def _can_recover(self) -> bool:
-        """Return whether `recover` can be called now, as the hook for the end of faults.
+        """Return whether `faults_stop` may call the `recover` hook.
 
-        A subclass may use that name for a helper that needs arguments, or for a rule of its own
-        whose precondition is false.
+        A subclass may have reused that name.  Its method may need arguments, or may be a hypothesis
+        rule whose precondition is false.
         """
         own_rule = getattr(self.recover, "hypothesis_stateful_rule", None)
         conditions = own_rule.preconditions if own_rule else ()

@@ -100,30 +100,31 @@ def _bind_function(
     function: Callable[..., Any],
     classes_by_name: Mapping[str, type],
 ) -> Callable[[Any], Any]:
-    """Return `function` as a callable that takes only the context.
+    """Adapt a condition or action, `f(context)` or `f(context, event)`, to take only the context.
 
-    If the function has a second parameter, the result passes the context's event for it.  If a
-    decorator accepts both one and two arguments, the parameter's type and name suggest which to
-    try.
+    A decorator complicates this, because it may fill the second parameter itself, for example with
+    a database connection.  A decorator that takes `*args` does not reveal whether it does.  The
+    result then tries the likelier call first, and falls back to the other.
     """
     parameter = _second_parameter(function)
     if parameter is None:
         return function
-    # If a function with two parameters can be called with one argument, a decorator wraps it.
-    decorator_may_supply = accepts(function, count=1)
-    if decorator_may_supply and not accepts(function, count=2):
-        return function  # the decorator takes only the context, and adds the second argument itself
+    # Only a decorator can make a function with two required parameters accept one argument.
+    decorator_may_fill_parameter = accepts(function, count=1)
+    if decorator_may_fill_parameter and not accepts(function, count=2):
+        return function  # the decorator certainly fills the second parameter
     try:
-        declared = _declared_type(function, parameter, classes_by_name)
+        annotated_type = _declared_type(function, parameter, classes_by_name)
     except NameError as error:
-        if decorator_may_supply:
+        if decorator_may_fill_parameter:
             return _with_event_if_needed(function, try_event_first=False)
         message = f"the event type of {name} cannot be resolved: {error}"
         raise BadChart(f"{definition.origin}: {message}; import it at run time") from error
-    if decorator_may_supply and not _includes_events(declared):
+    if decorator_may_fill_parameter and not _names_event_class(annotated_type):
+        # The annotation names no event class, so guess from the parameter's name.
         return _with_event_if_needed(function, try_event_first=parameter.name.endswith("event"))
-    _check_uses(definition, name, declared)
-    if decorator_may_supply:
+    _check_event_type(definition, name, annotated_type)
+    if decorator_may_fill_parameter:
         return _with_event_if_needed(function, try_event_first=True)
     return _with_event(function)
 
@@ -147,13 +148,13 @@ def _declared_type(
     return resolved(parameter.annotation, scope, classes_by_name)
 
 
-def _includes_events(declared: Any) -> bool:
+def _names_event_class(declared: Any) -> bool:
     """Return whether the type `declared` is an event class, or a union that contains one."""
     kinds = (typing.get_origin(kind) or kind for kind in alternatives(declared))
     return any(isinstance(kind, type) and issubclass(kind, Event) for kind in kinds)
 
 
-def _check_uses(definition: Definition, name: str, declared: Any) -> None:
+def _check_event_type(definition: Definition, name: str, declared: Any) -> None:
     """Raise BadChart if the chart uses the function `name` for an event of another type.
 
     `declared` is the annotated type of the function's event parameter.
@@ -170,7 +171,7 @@ def _check_uses(definition: Definition, name: str, declared: Any) -> None:
 
 
 def _triggers_of(declared: Any) -> Iterator[str]:
-    """Yield the triggers whose events always have the declared type."""
+    """Yield the chart triggers that a parameter annotated with the type `declared` accepts."""
     for alternative in alternatives(declared):
         event_class = typing.get_origin(alternative) or alternative
         if event_class not in OUTCOMES:
@@ -203,11 +204,10 @@ def _with_event(function: Callable[..., Any]) -> Callable[[Any], Any]:
 def _with_event_if_needed(
     function: Callable[..., Any], *, try_event_first: bool
 ) -> Callable[[Any], Any]:
-    """Bind a function whose decorator takes `*args`, and so may or may not need the event.
+    """Wrap `function` to try both `function(context, event)` and `function(context)`.
 
-    No signature tells which, so the result tries one call, with the event if `try_event_first` is
-    true.  If Python rejects its arguments, the function's body has not run, and it is safe to make
-    the other call.
+    Its decorator takes `*args`, so no signature tells which call is right.  If Python rejects the
+    arguments of the first call, the function's body has not run, and the second call is safe.
     """
     with_event = _with_event(function)
     first, second = (with_event, function) if try_event_first else (function, with_event)

@@ -192,7 +192,10 @@ class VirtualProcess:
         self._check_environment()
 
     def _can_respond_late(self, command: Command) -> bool:
-        """Return whether `command` can take effect now, and be reported later or never."""
+        """Return whether the test can separate the effect of `command` from its response.
+
+        The command would then take effect now, and the controller would hear of it later or never.
+        """
         if type(self).make_environment is None:
             return False  # without an environment, a command has no effect apart from its response
         if self._is_local(command):
@@ -313,8 +316,8 @@ class VirtualProcess:
     def _observe(self, event: Event) -> None:
         """Deliver an outside event, which may also complete a command in progress.
 
-        The controller then considers that command finished.  But the event did not come from the
-        command, which may therefore still take effect later.
+        The controller then considers that command finished.  But the command did not cause the
+        event, so it may still take effect later.
         """
         request = request_completed_by(getattr(self.loop.model, "commands_asked", ()), event)
         if request is not None and request.command in self.under_way:
@@ -324,7 +327,10 @@ class VirtualProcess:
             self.take(event)
 
     def _deliver(self, event: Event, command: Command, sent_in: str) -> None:
-        """Deliver the outcome of `command`, after checking that it cannot end the wrong state."""
+        """Deliver the outcome of `command`, which the state `sent_in` requested.
+
+        Raises Broken if a later state would mistake it for the outcome of another command.
+        """
         check_outcome(self.controller, self.loop.model, event, self.now, command, sent_in)
         self.take(event)
 
@@ -344,7 +350,7 @@ class VirtualProcess:
         return isinstance(command, (*self.never_lost, *self._environment.local))
 
     def _lose_track(self, command: Command) -> None:
-        """Let `command` take effect unnoticed within its `longest_delay`, if it still can."""
+        """Note that a lost `command` may still take effect, for up to `longest_delay` seconds."""
         if self._can_respond_late(command) and command.longest_delay > 0:
             self._delayed.append((command, self.now + command.longest_delay))
 
@@ -379,8 +385,8 @@ class VirtualProcess:
     def take(self, event: Event) -> None:
         """Process an event as the real runtime does, and then whatever follows it at once.
 
-        That is a restart if the process has died, or else the loop's next urgent event, or else the
-        outcome of a command that the environment declares `instant`.
+        If the process has died, it restarts.  Otherwise it gets the loop's next urgent event.  If
+        there is none, a command that the environment declares `instant` completes.
         """
         turn = self.loop.take(event, self.now)
         response = None
