@@ -24,8 +24,8 @@ def plan_record_archiving(context: Context) -> Context:
     if not (model.store.unreadable or (framework_gone and requested)):
         return context
     if framework_gone:
-        # First mark at the backup target that this cluster has ended.  Otherwise the next cluster
-        # of this name would find its backups, and refuse to start empty.
+        # First note at the backup target that this cluster is gone.  Otherwise the next cluster of
+        # this name would find its backups, and refuse to start empty.
         context, must_wait = end_own_timeline(context)
         if must_wait:
             return context

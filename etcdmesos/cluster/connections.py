@@ -75,8 +75,8 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     """Poll the master's state, with exponential backoff, while a decision depends on it.
 
     It is read only when necessary, because it can have hundreds of megabytes and the master may
-    deny access to it.  If it is wanted only to learn the launch config of running members, the
-    backoff grows longer.  A caller that waits for the state for its own reason sets `needed`.
+    deny access to it.  The backoff grows from `reconcile_first` to `reconcile_most` seconds, or to
+    `reconcile_all` if only running members' launch configs are wanted.  `needed` forces polling.
     """
     mesos = context.model.mesos
     settings = context.model.settings

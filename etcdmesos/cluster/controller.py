@@ -123,12 +123,12 @@ def pause_ended(context: Context) -> bool:
 
 
 def closing_or_closed(context: Context) -> bool:
-    """Return whether the cluster is closing or closed, or its closed mark is being removed."""
+    """Return whether the operator has closed the cluster to writes, or that is being changed."""
     return in_progress(context.model, Operation.CLOSURE, context.now)
 
 
 def cluster_is_open(context: Context) -> bool:
-    """Return whether the cluster is open, and no closure is in progress."""
+    """Return whether the cluster is neither closed to writes, nor being closed or reopened."""
     return not closing_or_closed(context)
 
 
@@ -140,7 +140,7 @@ def never_served(context: Context) -> bool:
 def all_members_lost(context: Context) -> bool:
     """Return whether a cluster that has served has lost all its members.
 
-    That means that all have exited, and none can restart with its data now or is expected to soon.
+    All members have exited.  None can restart with its data now, and none is expected back soon.
     """
     model = context.model
     now = context.now
@@ -181,7 +181,7 @@ def cluster_is_unhealthy(context: Context) -> bool:
 
 
 def served_but_incomplete(context: Context) -> bool:
-    """Return whether a bootstrap has served, but should no longer wait to become healthy.
+    """Return whether a new cluster has served clients, and should stop waiting to be healthy.
 
     That is the case if a member has exited, the target size has grown, or the join timeout is over.
     """

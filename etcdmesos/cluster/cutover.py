@@ -21,7 +21,7 @@ from etcdmesos.cluster.state.record import Member
 
 
 def describe_data_locations(members: Iterable[Member]) -> tuple[str, ...]:
-    """Describe where each member's data is until Mesos deletes it.  Skip members without data."""
+    """Return a phrase such as "etcd-1 on HOST in SANDBOX" for each member that has data."""
     return tuple(
         f"{m.name} on {m.hostname} in {m.sandbox or 'an unknown sandbox'}"
         for m in members

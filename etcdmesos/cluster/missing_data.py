@@ -28,9 +28,9 @@ FORMER_MEMBER_MAX_PAUSE_SECONDS = 3600.0
 def record_data_not_found(context: Context, member: Member) -> Context:
     """Record that an executor did not find the member's data, and schedule the next search.
 
-    The data may still appear, because an agent can start before its disk is mounted.  A search (a
-    "look") launches a task on the data.  The longer the data has been missing, the longer the pause
-    before the next one.
+    The data may still appear, because an agent can start before its disk is mounted.  A search
+    launches a task on the data.  The longer the data has been missing, the longer the pause before
+    the next one.
     """
     model = context.model
     now = context.now
@@ -38,30 +38,33 @@ def record_data_not_found(context: Context, member: Member) -> Context:
     still_member = model.record.member(member.name) is not None
     max_pause = model.settings.retry_most if still_member else FORMER_MEMBER_MAX_PAUSE_SECONDS
     pause = max(FIRST_PAUSE_SECONDS, min((now - missing_since) / 4, max_pause))
-    looks = {
+    searches = {
         other.name: data_search_of(model, other) for other in _members_with_missing_data(model)
     }
     if still_member and (restart := model.restarts.get(member.name)) is not None:
         # A "not found" result is valid only for VALID_SECONDS.  Renew the other members' results if
         # they were still valid when this search began.  Otherwise, on slow agents, the first result
         # would always expire before the last one arrives, and the data would never count as lost.
-        for name, look in looks.items():
-            if model.record.member(name) and look.missed_at + VALID_SECONDS > restart.restarted_at:
-                looks[name] = evolve(look, missed_at=now)
-    looks[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
-    return context.update(data_searches=looks)
+        for name, search in searches.items():
+            if (
+                model.record.member(name)
+                and search.missed_at + VALID_SECONDS > restart.restarted_at
+            ):
+                searches[name] = evolve(search, missed_at=now)
+    searches[member.name] = DataSearch(since=missing_since, missed_at=now, due_at=now + pause)
+    return context.update(data_searches=searches)
 
 
 def record_data_reappeared(context: Context) -> Context:
-    """Record that a member's missing data has reappeared, and look for the others' data at once."""
+    """Record that a member's missing data has reappeared, and search for the others' data now."""
     names = [member.name for member in context.model.record.members]
     return _look_now(context, names).update(member_returned_at=context.now)
 
 
 def look_again_after_agent_change(context: Context, affected: Callable[[Member], bool]) -> Context:
-    """Look again for the missing data of the `affected` members, whose agent left or restarted.
+    """Search again for the missing data of the `affected` members, whose agent left or restarted.
 
-    Their restart backoff is reset, so the look uses the agent's next offer.
+    Their restart backoff is reset, so the search uses the agent's next offer.
     """
     names = [
         member.name for member in _members_with_missing_data(context.model) if affected(member)
@@ -72,7 +75,7 @@ def look_again_after_agent_change(context: Context, affected: Callable[[Member],
 
 
 def look_for_data_if_awaited(context: Context, blocker: Reason | None) -> Context:
-    """Search for members' missing data at once, if `blocker` is the wait for that search."""
+    """Search for members' missing data at once, if `blocker` says that a search is awaited."""
     if blocker is None or blocker.code is not Code.LOOKING_FOR_DATA:
         return context
     return _look_now(context, blocker.about["members"])
@@ -94,14 +97,16 @@ def stop_waiting_for_data(context: Context, names: Collection[str]) -> Context:
 def _reschedule_looks(context: Context, names: Collection[str], due_by: float) -> Context:
     """Discard the result of the last search for the data of `names`; search again by `due_by`."""
     model = context.model
-    looks = dict(model.data_searches)
+    searches = dict(model.data_searches)
     for member in _members_with_missing_data(model):
         if member.name in names:
-            look = data_search_of(model, member)
-            looks[member.name] = DataSearch(since=look.since, due_at=min(look.due_at, due_by))
-    if looks == model.data_searches:
+            search = data_search_of(model, member)
+            searches[member.name] = DataSearch(
+                since=search.since, due_at=min(search.due_at, due_by)
+            )
+    if searches == model.data_searches:
         return context
-    return context.update(data_searches=looks).wake_by(context.now + NEXT_STEP_DELAY)
+    return context.update(data_searches=searches).wake_by(context.now + NEXT_STEP_DELAY)
 
 
 def _members_with_missing_data(model: Model) -> Iterator[Member]:

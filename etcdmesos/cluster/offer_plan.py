@@ -154,7 +154,7 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
 
 
 def _revive_for_restarts(context: Context, restart_hosts: frozenset[str]) -> Context:
-    """Revive offers when a member becomes due for a restart on a host that was not awaited yet.
+    """Revive offers when a host is newly needed, because a member is due to restart there.
 
     Otherwise Mesos would withhold that host's offer for a while if it was just declined.
     """
@@ -202,7 +202,7 @@ def _staying_members(context: Context) -> list[Member]:
 
 
 def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
-    """Return, by agent ID, the former members whose data made its latest offer too small."""
+    """Map each agent's ID to the former members whose data leaves no room for a new member."""
     offers = [held.offer for held in model.offers.values()]
     # Keep the earlier results of agents that make no offer now.
     crowded = without(
@@ -219,7 +219,7 @@ def _crowded_agents(model: Model) -> Mapping[str, tuple[str, ...]]:
 def _ruled_out_agents(
     context: Context, staying: Sequence[Member], crowded: Collection[str]
 ) -> Mapping[str, str]:
-    """Return, by agent ID, a phrase that says why its latest offer does not suit a new member.
+    """Map each agent's ID to what keeps a new member off it, such as a violated constraint.
 
     `staying` are the members that count for the placement constraints.  `crowded` are the agents on
     which the data of former members leaves too little room.

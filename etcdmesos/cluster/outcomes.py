@@ -98,16 +98,16 @@ def _handle_signing_failure(context: Context, _command: c.Command) -> Context:
 
 def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Context:
     """Record that etcd did not commit the test write, and schedule another via the next member."""
-    progress = context.model.write_probe
-    failing_since = context.now if progress.failing_since is None else progress.failing_since
+    write_probe = context.model.write_probe
+    failing_since = context.now if write_probe.failing_since is None else write_probe.failing_since
     failed_view = evolve(
-        progress,
+        write_probe,
         failing_since=failing_since,
         failure=_error_message(context),
         next_probe_at=next_probe_at(
             context.model, member="", now=context.now, failing_since=failing_since
         ),
-        tries=progress.tries + 1,
+        tries=write_probe.tries + 1,
     )
     return context.update(write_probe=failed_view)
 
@@ -163,7 +163,7 @@ def _handle_launch_result(context: Context, command: c.Command) -> Context:
 
 
 def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
-    """Schedule a DECLINE for offers that a failed call should have used or declined.
+    """Schedule a DECLINE for offers that a failed call was meant to use or decline.
 
     The master may still count them as ours, and would never offer their resources again.  Declining
     an offer that is no longer valid is harmless.
@@ -242,7 +242,7 @@ def _handle_subscribe_result(context: Context, _command: c.Command) -> Context:
 
 def _handle_member_list_failure(context: Context, _command: c.Command) -> Context:
     """Record why etcd's member list could not be read, and delay the next request."""
-    retry_at = context.now + context.model.settings.change_first
+    retry_at = context.now + context.model.settings.change_first  # the shortest backoff
     view = evolve(
         context.model.membership, next_request_at=retry_at, failure=_error_message(context)
     )
@@ -308,7 +308,7 @@ def _handle_delete_record_result(context: Context, command: c.Command) -> Contex
 
 def _handle_record_removal_failure(context: Context, _command: c.Command) -> Context:
     """Reload the record after a delay, because an attempt to archive or delete it has failed."""
-    retry_at = context.now + context.model.settings.subscribe_first
+    retry_at = context.now + context.model.settings.subscribe_first  # reused as a short delay
     return _set_operator_task_error(context).update(
         store=StoreLink(reason=_error_message(context), next_load_at=retry_at)
     )

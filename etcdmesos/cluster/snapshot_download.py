@@ -15,9 +15,10 @@ from etcdmesos.cluster.state.restore import RestorePoint
 
 
 def max_snapshot_bytes(model: Model) -> int:
-    """Return the size in bytes up to which a rebuilt snapshot keeps the change log's history.
+    """Return how large a snapshot may grow, in bytes, while the change log is replayed into it.
 
-    That is 80% of the smallest quota, so that the members still have room for writes.
+    A larger snapshot loses its history.  The limit is 80% of the smallest quota, so that the
+    members still have room for writes.
     """
     quotas = (quota_of(member, model.settings) for member in model.record.members)
     return int(0.8 * min([model.settings.quota_bytes, *quotas]))

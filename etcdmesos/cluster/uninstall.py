@@ -37,8 +37,8 @@ def plan_uninstall(context: Context) -> Context:
         # Kill nothing until the request is saved.  A pending kill is repeated until its task is
         # dead, and must not outlive a request whose save has failed.
         return context.wake_by(context.now + NEXT_STEP_DELAY)
-    # Mark at the backup target that this cluster has ended.  Otherwise the next cluster of this
-    # name would find its backups, and refuse to start empty.
+    # Note at the backup target that this cluster is uninstalled.  Otherwise the next cluster of
+    # this name would find its backups, and refuse to start empty.
     context, marking_backups = end_own_timeline(context)
     if model.framework_uninstalled:
         if marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
@@ -71,7 +71,8 @@ def _release_member_volumes(context: Context) -> Context:
     """Schedule the volumes of all members for destruction, before the framework is removed.
 
     Mesos keeps volumes when a framework is removed, and the scheduler then gets no more offers with
-    which to destroy them.  This includes the lost members that a restore was going to replace.
+    which to destroy them.  The volumes of lost members, which a restore was going to replace, are
+    included.
     """
     record = context.model.record
     all_members = (*record.members, *record.lost_members)

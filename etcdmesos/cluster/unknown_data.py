@@ -22,7 +22,7 @@ SKIPPED_TASKS = 100
 
 
 def member_from_volume(agent: Offer, name: str, size: float) -> Member:
-    """Return a member of which only a volume of `size` MiB on `agent` is known.
+    """Build a member from its volume alone, which has `size` MiB and is on `agent`.
 
     Its generation and its ports are unknown, and so are 0.
     """

@@ -92,8 +92,8 @@ def mark_volumes_disposable(context: Context, names: Collection[str]) -> Context
 def save_unknown_volumes(context: Context, offers: Sequence[Offer]) -> Context:
     """Add the volumes in `offers` that the record does not know to the record.
 
-    A volume of a member that the record has not launched yet suggests that the record is outdated.
-    Such members are only noted in `newer_than_record`, and the record is left unchanged.
+    If a volume's member was created after the record was written, the record may be outdated.  Such
+    members are only noted in `newer_than_record`, and the record is left unchanged.
     """
     model = context.model
     unix_now = model.unix_time(context.now)
@@ -114,9 +114,9 @@ def with_unknown_volumes(
 ) -> Record:
     """Return `record` with the volumes and reservations of forgotten members in `offers`.
 
-    If an agent loses power while they are being released, it has them again when it returns.  The
-    contents of such a volume are unknown, so it is kept as a former member's data (a leftover) and
-    read before it is destroyed.  If no cluster has served yet, the volume is only kept for `keep`
+    An agent that loses power while it releases them has them again when it returns.  The contents
+    of such a volume are unknown, so it is kept as a former member's data (a leftover) and read
+    before it is destroyed.  If no cluster has served yet, the volume is only kept for `keep`
     seconds.
     """
     known = _members_with_known_volumes(record)
@@ -197,9 +197,9 @@ def plan_volumes(context: Context) -> Context:
 
 
 def _check_for_gone_agents(context: Context) -> Context:
-    """Ask the master about a former task on the agent of each volume that awaits destruction.
+    """Find out whether the agents of volumes that await destruction are gone for good.
 
-    The answer shows whether the agent is gone for good.
+    The master reveals that when it is asked about a former task on the agent.
     """
     model = context.model
     if not (model.mesos.subscribed and volumes_need_offers(model, context.now)):
@@ -295,7 +295,7 @@ def with_abandoned_volume_warning(text: str, record: Record) -> str:
 
 
 def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:
-    """Yield a warning for each volume that a step forgot because its agent was marked gone."""
+    """Warn about each volume that has just left the record because its agent was marked gone."""
     if before is after.record or not after.gone_agents:
         return
     kept = _volumes_by_member(after.record)

@@ -84,7 +84,7 @@ def seed_serves(model: Model, now: float) -> bool:
 
 
 def _retrying_test_write(model: Model, now: float) -> bool:
-    """Return whether the last test write may have failed only because its member hangs.
+    """Return whether the last test write may have failed only because one member hangs.
 
     That is assumed while an earlier write succeeded recently, and a quorum still has a leader.
     """
@@ -114,7 +114,7 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
     if model.record.uninstalling:
         return State.UNINSTALLED
     if commits and (assess(model, now).alarms or _closing_alarm_raised(model)):
-        # An alarm rejects all writes.  That is an outage, unless the operator closed the cluster.
+        # An alarm rejects all writes.  That is an outage, unless the operator asked for it.
         return State.DOWN if model.record.closure is None else State.CLOSED
     has_ever_served = model.record.served
     if model.phase == "bootstrapping" or (model.phase == "restoring" and not has_ever_served):
@@ -128,9 +128,9 @@ def _current_state(model: Model, now: float, *, commits: bool) -> State:
 
 
 def _closing_alarm_raised(model: Model) -> bool:
-    """Return whether etcd has confirmed the closing alarm, even if no probe shows it yet."""
+    """Return whether an alarm blocks writes because the operator has closed the cluster."""
     closure = model.record.closure
-    # The closure gets its revision once the alarm has stopped the writes.
+    # `closed_revision` is set once etcd confirms the alarm, which may be before a probe shows it.
     writes_stopped = closure is not None and bool(closure.closed_revision)
     return writes_stopped and model.may_change_record and not model.closing.failure
 
@@ -165,8 +165,8 @@ def _state_with_commits(model: Model, now: float) -> State:
 def _without_writes(model: Model, now: float) -> State:
     """Return the state of a cluster in which the scheduler sees no commits: down or unknown.
 
-    It is unknown if a quorum may be serving clients while it rejects this scheduler, is unreachable
-    from it, or has not been probed for long enough.
+    The state is unknown if a quorum may still serve clients.  Its members may reject only this
+    scheduler, be unreachable only from here, or not have been probed for long enough.
     """
     members = voters(model.record)
     write_probe = model.write_probe
@@ -235,7 +235,7 @@ def is_up(model: Model, member: Member, now: float) -> bool:
 
 
 def is_absent_as_planned(model: Model, member: Member, now: float) -> bool:
-    """Return whether the scheduler took `member` out of service on purpose, and it is not late."""
+    """Return whether `member` was taken out of service on purpose, and is not overdue."""
     is_leaving = member.name == member_in_planned_removal(model.record)
     is_defragmenting = defragmenting(model, member) and not model.has_exited(member)
     return (
@@ -247,7 +247,7 @@ def is_absent_as_planned(model: Model, member: Member, now: float) -> bool:
 
 
 def is_starting_after_restart(model: Model, member: Member, now: float) -> bool:
-    """Return whether the member's new task is starting after a planned restart, and is not late."""
+    """Return whether the member is starting after a planned restart, within -member-timeout."""
     restart = model.restarts.get(member.name)
     view = model.member_view(member.name)
     if (

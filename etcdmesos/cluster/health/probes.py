@@ -16,7 +16,7 @@ FAST_LEARNER_PROBE_SECONDS = 10.0
 
 
 def plan_probes(context: Context) -> Context:
-    """Probe every member that is due and may run, and try a write through one that serves."""
+    """Send the health probes that are due, and a test write through a serving member."""
     for member in context.model.record.members:
         if _worth_probing(context.model, member):
             context = _plan_member_probe(context, member)

@@ -95,8 +95,8 @@ def keep_earlier_quota(context: Context) -> Context:
     """Keep the larger default quota of an earlier scheduler version, if a member has it.
 
     The database may already exceed the new, smaller default.  After an upgrade of the scheduler, a
-    member with that quota would raise NOSPACE and stop the cluster's writes, or the scheduler would
-    refuse to launch it, so that no member could be replaced.
+    member with the smaller quota would raise NOSPACE and stop all writes.  Or the scheduler would
+    refuse to launch such a member, and could then replace none.
     """
     model = context.model
     settings = model.settings

@@ -24,7 +24,8 @@ from etcdmesos.cluster.state.restore import RestorePoint
 def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
     """Return the former members whose data must be kept once `reseed` has succeeded.
 
-    These are the members that may have writes which the seed lacks, and the corrupt ones.
+    The new cluster starts from the data of one member, the seed.  Another member is kept if it may
+    have writes that the seed lacks, or if it is corrupt.
     """
     assert reseed.chosen is not None
     others = [member for member in model.record.members if member.name != reseed.seed]
@@ -53,7 +54,7 @@ def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Le
 
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
-    """Return whether `member` may have writes that the copy chosen as the seed lacks."""
+    """Return whether `member` may have writes that the reseed's chosen copy of the data lacks."""
     candidate = candidate_of(model, member)
     chosen = reseed.chosen
     assert chosen is not None
@@ -107,8 +108,8 @@ def _new_leftovers(
 ) -> Iterator[Leftover]:
     """Return an entry that keeps the data of each former member that has a sandbox or volume.
 
-    `shared_revision` is the revision of their cluster from which the new cluster starts, or 0 if it
-    starts from other data.
+    The old and the new cluster have the same history up to `shared_revision`.  It is 0 if the new
+    cluster starts from unrelated data.
     """
     record = model.record
     unix_now = model.unix_time(now)

@@ -56,8 +56,8 @@ def handle_leftover_report(context: Context) -> Context:
 def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     """Have a former member's etcd stopped and a snapshot taken, and save the snapshot's revision.
 
-    The data has writes that the cluster lacks if its revision is above `Leftover.base`, the last
-    revision that both share.
+    `Leftover.base` is the last revision that the data shares with the cluster.  A snapshot with a
+    higher revision has writes that the cluster lacks.
     """
     model = context.model
     record = context.model.record
@@ -69,8 +69,8 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
         # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
             return context
-        # If it is the cluster that serves now, its quorum has every write that was ever committed,
-        # so all revisions are shared.  With any other cluster, none is.
+        # If the current cluster wrote the data, its quorum already has all committed writes in it.
+        # Data from another cluster shares no revision with the current one.
         shared_up_to = snapshot.revision if report.cluster_id == record.cluster_id else 0
         leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared_up_to)
     if snapshot is not None:
@@ -110,7 +110,7 @@ def _stop_etcd(context: Context, leftover: Leftover) -> Context:
 def _send_if_due(
     context: Context, leftover: Leftover, command: orders.Order, resend_after: float
 ) -> Context:
-    """Send `command` to the leftover's executor, at most once every `resend_after` seconds.
+    """Send `command` to a former member's executor, at most once every `resend_after` seconds.
 
     Commands are repeated because Mesos may lose a message.
     """

@@ -46,7 +46,7 @@ def keep_leftovers(context: Context) -> Context:
 
 
 def _for_each_leftover(context: Context, step: LeftoverStep) -> Context:
-    """Apply `step` to every leftover in the record."""
+    """Apply `step` to every former member whose data is kept."""
     for leftover in context.model.record.leftovers:
         context = step(context, leftover)
     return context

@@ -30,7 +30,7 @@ def former_members_using_capacity(model: Model, offers: Sequence[Offer]) -> tupl
     running_here = [
         name for name, agent_id in running_leftovers(model) if agent_id == offers[0].agent_id
     ]
-    # The resources of a running task are in no offer, so this test works only if none runs here.
+    # Offers omit a running task's resources, so the agent's size is known only if none runs here.
     if not running_here:
         offer_after_release = evolve(offers[0], resources=after_release)
         if shortages_by_agent([offer_after_release], model.settings):

@@ -102,8 +102,8 @@ def handle_leftover_status(context: Context) -> Context:
 def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     """Return whether a task should be launched to keep Mesos from deleting a former member's data.
 
-    That is so if no task keeps the data and the backup target does not have it either, unless the
-    data was released or too many tasks have failed.
+    A task is needed while none runs and the data has no backup.  None is launched after the data
+    was released, or after too many tasks have failed.
     """
     if leftover.member.data_gone and now < data_search_of(model, leftover.member).due_at:
         return False  # it is too early to look for the missing data again
@@ -121,9 +121,8 @@ def _should_search_for(model: Model, leftover: Leftover, now: float) -> bool:
     """Return whether to request offers now, in order to find the machine of a former member.
 
     An offer is the only sign that the machine has returned.  The scheduler searches during a
-    rebuild of the record, and for a while after each change: a new subscription, an exit of the
-    task, a due search for missing data, or the member's departure.  After that it searches
-    periodically.
+    rebuild of the record, and for a while after the member leaves, its task exits, the scheduler
+    subscribes, or a search for missing data becomes due.  After that it searches periodically.
     """
     if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
@@ -182,7 +181,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
 
 
 def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer]) -> bool:
-    """Return whether the leftover's last task no longer runs on the machine of `offers`.
+    """Return whether a former member's last task no longer runs on the machine of `offers`.
 
     A wrong True is harmless: the new executor notices the old task, and leaves the data alone.
     """
@@ -199,7 +198,7 @@ def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer])
 
 
 def _reconcile_task(context: Context, leftover: Leftover) -> Context:
-    """Ask the master periodically for the state of the leftover's task.
+    """Ask the master periodically for the state of the task that keeps a former member's data.
 
     The master does not report by itself that an unreachable task has exited.
     """
@@ -216,7 +215,7 @@ def _reconcile_task(context: Context, leftover: Leftover) -> Context:
 
 
 def _task_settings(model: Model, leftover: Leftover) -> Settings:
-    """Return the settings for a task that only keeps and measures the leftover's data.
+    """Return the settings for a task that only keeps a former member's data and reads its revision.
 
     The task gets few resources, the etcd that wrote the data, and the user who can read it.
     """
@@ -240,10 +239,10 @@ def _task_settings(model: Model, leftover: Leftover) -> Settings:
 def _choose_placement(
     model: Model, leftover: Leftover, offers: Sequence[Offer], settings: Settings
 ) -> Placement | None:
-    """Choose resources for the leftover's task, including its volume, or return None.
+    """Choose resources and the volume for a task on a former member's data, or return None.
 
-    The task needs two ports to measure the copy, because agents may kill a container that listens
-    on ports that it was not given.
+    The task needs two ports to read the data's revision, because agents may kill a container that
+    listens on ports that it was not given.
     """
     # Use the former member's reservation too, because it may cover all of a small agent.
     claim = model.record.claim_of(leftover.name)
@@ -263,7 +262,7 @@ def _choose_placement(
 
 
 def _offered_volume(model: Model, leftover: Leftover, offers: Sequence[Offer]) -> Resource | None:
-    """Return the leftover's volume if it is in `offers`, or else None."""
+    """Return the former member's volume if it is in `offers`, or else None."""
     wanted_id = model.record.claim_of(leftover.name).volume_id
     return next(
         (

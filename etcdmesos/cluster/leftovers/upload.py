@@ -49,7 +49,7 @@ def ask_for_upload(context: Context, leftover: Leftover) -> Context:
 
 
 def save_leftover_upload(context: Context, member: str, name: str) -> Context:
-    """Save that the snapshot of the former `member` was verified at the target as `name`."""
+    """Save that a former member's snapshot was uploaded and verified as the backup `name`."""
     for leftover in context.model.record.leftovers:
         if leftover.name == member and context.model.may_change_record:
             # If the target loses the snapshot, it is uploaded again, but not at once.
@@ -59,7 +59,7 @@ def save_leftover_upload(context: Context, member: str, name: str) -> Context:
 
 
 def retry_leftover_upload_later(context: Context, task_id: str, reason: str) -> Context:
-    """Schedule another upload of a leftover's snapshot, with exponential backoff.
+    """Schedule another upload of a former member's snapshot, with exponential backoff.
 
     The failure does not affect the cluster's own backups.
     """

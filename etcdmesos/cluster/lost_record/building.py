@@ -55,7 +55,7 @@ failed attempt."""
 
 
 def empty_record(model: Model, remains: Remains) -> Record:
-    """Return a record without members, whose counters are above all that may have been used.
+    """Return a record without members.  Its counters skip any values that the lost record used.
 
     `remains` has the tasks and volumes of the cluster that the Mesos master still lists.
     """
@@ -66,7 +66,7 @@ def empty_record(model: Model, remains: Remains) -> Record:
         *(number for _, number in generations(model)),
     ]
     generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
-    # The flag comes first, then the setting that the members were launched with.
+    # Without the flag, keep the auto-compaction setting that the members were launched with.
     earlier_compaction = (
         remains.auto_compaction if remains.servers else model.record.auto_compaction
     )
@@ -102,7 +102,7 @@ def unused_member_number(model: Model, remains: Remains, listed: Iterable[Member
 
 
 def build_record(model: Model, remains: Remains, listing: MemberList, now: float) -> Record | Wait:
-    """Return the record of the cluster with this member list, or why the flags do not fit it."""
+    """Build the record from etcd's member list, or return why the flags do not fit the members."""
     record = empty_record(model, remains)
     copies = possible_copies(model, remains, record, now)
     if is_half_rebuilt(model.record):
@@ -114,8 +114,7 @@ def build_record(model: Model, remains: Remains, listing: MemberList, now: float
     move = None
     if any(member.outside is not None for member in members):
         # External members show that a migration was in progress, but not in which direction.
-        # Assume a move out, in which no member leaves before the operator has started an external
-        # one.
+        # Assume a move out of Mesos: it removes no member until the operator starts a replacement.
         move = Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
     record = evolve(
         record,
@@ -138,8 +137,8 @@ def _listed_members(
 ) -> Iterator[Member | None]:
     """Yield a member for each entry of etcd's list, or None if the entry is too incomplete.
 
-    Each is built from the best source that remains: its tasks' labels, a copy of its data, or only
-    the entry itself.
+    A member is built from its tasks' labels if possible, else from a copy of its data, else from
+    the entry alone.  `remains` has the tasks that the Mesos master still lists.
     """
     name_by_peer_url = {labels.peer_url: labels.member().name for _, labels in remains.servers}
     volume_size = max((copy.member.volume for copy in copies.values()), default=0.0)
@@ -171,16 +170,16 @@ def _listed_members(
 def _leftovers_to_keep(
     model: Model, remains: Remains, unlisted: Iterable[Leftover], record: Record
 ) -> Iterator[Leftover]:
-    """Yield the copies of former members that may have writes which the cluster lacks."""
+    """Yield the `unlisted` members' data that may still exist: it may have unique writes."""
     read_copies = copy_reports(model)
-    idle_volumes = {volume.name for volume in remains.volumes}
+    unused_volumes = {volume.name for volume in remains.volumes}
     for copy in unlisted:
-        if copy.name not in read_copies and copy.name not in idle_volumes and copy.task.ended:
+        if copy.name not in read_copies and copy.name not in unused_volumes and copy.task.ended:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
         if READS_ONLY in member.launch_config:
             # The task that read the data may hold ports or memory that a member needs.  Replace it
-            # in the record with a placeholder, so that it belongs to no one and is killed.
+            # in the record with a placeholder, so that it belongs to no member and is killed.
             member = evolve(member, tasks=(placeholder_task(member, record),))
         yield evolve(copy, member=member, launches=0)
 
@@ -233,7 +232,7 @@ def _with_id_and_role(member: Member, entry: ListedMember) -> Member:
 def _member_from_copy(
     entry: ListedMember, copy: Member, launched: Member | None, record: Record
 ) -> Member:
-    """Return the member whose data is `copy`, at the addresses that its peers know.
+    """Build a member from `copy`, which says where its data is, and the URLs in etcd's `entry`.
 
     `launched` is the member as its last task's labels describe it, if the master still lists one.
     """
@@ -260,10 +259,10 @@ def _member_from_copy(
 
 
 def _member_without_task(entry: ListedMember, record: Record, volume_size: float) -> Member | None:
-    """Return a listed member of which the master shows neither a task nor a volume.
+    """Build a member from etcd's `entry` alone, because Mesos lists no task or volume for it.
 
-    It gets a placeholder task that the master does not know, so it is replaced unless its machine
-    returns.  The result is None if the entry has no usable address.
+    The member gets a placeholder task, and is replaced unless its machine returns.  The result is
+    None if the entry has no usable address.
     """
     if not network_urls(entry.peer_urls):
         return None
@@ -287,7 +286,7 @@ def _member_without_task(entry: ListedMember, record: Record, volume_size: float
 
 
 def _is_external(entry: ListedMember) -> bool:
-    """Return whether a listed member that the master does not know is an external member.
+    """Return whether an etcd member without a known task runs outside Mesos.
 
     An adopted member may be named like our members.  But etcd's default ports give it away: it uses
     2380 for peers and 2379 for clients, whereas our members would use the lower port for peers.

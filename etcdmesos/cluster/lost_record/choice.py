@@ -47,11 +47,11 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
         return Wait(Reason(Code.READING_COPIES, members=missing, source=source))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
-    protections = in_force(model)
-    if protections.target and model.backups.catalogue is None:
+    recovery_settings = in_force(model)
+    if recovery_settings.target and model.backups.catalogue is None:
         # The list of backups has not been read, and may show a later cluster.
         missing += ("the backup target",)
-    if missing and protections.proven_reseed:
+    if missing and recovery_settings.proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
     rebuild = model.operator_task
     deadline = max(rebuild.members_read_at, model.mesos.subscribed_at) + reseed_timeout(model)
@@ -61,7 +61,7 @@ def member_list_from_copies(model: Model, now: float) -> MemberList | Wait:
 
 
 def missing_copies(model: Model) -> tuple[str, ...]:
-    """Return the members whose data is unread, and may be newer than the newest copy.
+    """Return the members whose data is unread, and may be newer than any data read so far.
 
     Reading a majority of the listed members is not enough: a reseed may have started a later
     cluster from any one of the others.
@@ -81,8 +81,8 @@ def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
 
     Revisions cannot order clusters, because some restore tools do not raise them.  But member
     numbers only grow, so the latest cluster has the highest one.  A reseeded cluster starts with
-    one old member, so it also counts the numbers of the clusters that it came from, and wins a tie
-    with them.
+    one old member, whose number may be low.  So it inherits the highest number of its predecessors,
+    and wins a tie with them.
     """
 
     def cluster_order(report: CopyReport) -> tuple[int, int]:
@@ -109,7 +109,7 @@ def newest_copy(reports: Mapping[str, CopyReport]) -> CopyReport | None:
 def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str]:
     """Return the IDs of the clusters from which the cluster `cluster_id` was reseeded.
 
-    Such a cluster's newest copy lists a member that now has the data of `cluster_id`.
+    For example, if cluster A lists etcd-2, but etcd-2 now has cluster B's data, A preceded B.
     """
     members_with_its_data = {
         name for name, report in reports.items() if report.cluster_id == cluster_id
@@ -129,7 +129,7 @@ def _predecessors(reports: Mapping[str, CopyReport], cluster_id: str) -> set[str
 
 
 def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
-    """Return a backup which proves that another cluster has replaced that of `copy`, or ""."""
+    """Return the name of a backup from a later cluster than the one that wrote `copy`, or ""."""
     backups = installation(model)
     # Consider only backups that were taken with a quorum, and not from a lone survivor.
     newest = next((backup for backup in backups.backups if not backup.survivor), None)
@@ -139,8 +139,8 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     leftover = model.record.leftover_of_task(copy.task_id)
     if leftover is not None and newest.generation <= leftover.generation:
         return ""  # the member was launched after that cluster began
-    # The newest backup is of another cluster.  That cluster is the later one if the copy's cluster
-    # has backups too, which are then older, or if it has reached a higher revision.
+    # The newest backup is of another cluster.  That cluster came later if the copy's cluster has
+    # only older backups, or if the backup's revision is above the copy's.
     has_older_backups = bool(backups.backups_of_cluster(copy.cluster_id))
     return newest.name if has_older_backups or newest.revision > copy.revision else ""
 

@@ -90,8 +90,8 @@ def _set_record_aside(context: Context) -> Context:
     if not allowed or is_half_rebuilt(model.record):
         return context
     if model.store.rebuilding:
-        # The step that loaded the empty record must still save that a cluster existed before it.
-        # After that, mark the record as not loaded, so that nothing else is saved in it.
+        # Right after loading, the empty record must be saved once, to note that a cluster existed.
+        # Then mark the record as not loaded, so that nothing else is saved in it.
         just_loaded = isinstance(context.event, RecordLoaded)
         return context if just_loaded else context.update(store=StoreLink(rebuilding=True))
     if not newer_than_record(model):
@@ -106,7 +106,7 @@ def _set_record_aside(context: Context) -> Context:
 
 
 def _ask_for_member_list(context: Context, remains: Remains) -> Context:
-    """Ask the running members in turn for a list that a quorum confirms."""
+    """Ask the running members in turn for etcd's member list, which a quorum must confirm."""
     model = context.model
     view = context.model.membership
     if not remains.running or model.under_way(ListMembers):

@@ -29,7 +29,7 @@ RETRY_SECONDS = 30.0
 
 
 def save_found_copies(context: Context, remains: Remains) -> Context:
-    """Add the copies of the data that the master shows to the record, during its rebuild.
+    """During a rebuild of the record, save each sandbox or volume that may have a member's data.
 
     A copy that is already saved is updated if a task runs on it after all, or if its volume is now
     at another address.  The next member number is raised above those of all copies.
@@ -54,7 +54,7 @@ def save_found_copies(context: Context, remains: Remains) -> Context:
 
 
 def read_copies(context: Context) -> Context:
-    """Launch a task on each copy that has none, and ask each executor for its member list."""
+    """Read the member list in each copy of the data, and first launch a task on it if needed."""
     missing = missing_copies(context.model)
     # The newest members go first, because an agent may have room for only one task.
     for copy in sorted(
@@ -101,8 +101,8 @@ def _ask_for_description(context: Context, copy: Leftover) -> Context:
     requests = model.describe_requests.get(task_id, DescribeRequests())
     if context.now < requests.retry_at:
         return context.wake_by(requests.retry_at)
-    # An executor of an earlier version ignores a request that asks for the member list.  Ask it
-    # without that, so that it at least reports its cluster.
+    # An executor of an earlier version ignores a request that asks for the member list.  Omit the
+    # list, so that the executor at least reports its cluster ID.
     seems_earlier_version = report is None and requests.count >= MAX_DESCRIBE_REQUESTS
     with_members = not seems_earlier_version
     command = DescribeCopy(task_id=task_id, epoch=model.record.epoch, with_members=with_members)

@@ -121,9 +121,9 @@ def _remains_of(model: Model, framework_id: str) -> Remains:
 
 
 def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
-    """Return a sort key that puts the task that now uses an address after its former users.
+    """Return a sort key that puts running tasks after exited ones, and newer after older.
 
-    Tasks that have exited may have had the same address, and so may an unreachable earlier task.
+    Several tasks may have had the same address.  The task that uses it now must come last.
     """
     task, labels = labelled
     return task.state in (*ALIVE, *MAY_RUN), labels.number, task_number(task.id)
@@ -178,15 +178,15 @@ def possible_copies(
 
 
 def _members_from_latest_tasks(remains: Remains) -> dict[str, Member]:
-    """Return each member as the labels of its latest task in `remains` describe it, by name."""
+    """Build each member from the labels of its latest task that Mesos lists, by member name."""
     members: dict[str, Member] = {}
     oldest_first = sorted(remains.tasks, key=lambda labelled: task_number(labelled[0].id))
     for task, labels in oldest_first:
         recorded = recorded_task(task)
         member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
         if labels.reads_only:
-            # This task only read existing data.  Its label has the generation of the record that
-            # launched it, so the generation of the data is unknown (0).
+            # This task only read existing data.  Its label has the record's generation at the
+            # launch, not the data's, which is therefore unknown (0).
             reader = evolve(recorded, given={READS_ONLY: "true"})
             member = evolve(member, generation=0, tasks=(reader,))
         members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))

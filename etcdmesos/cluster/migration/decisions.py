@@ -106,7 +106,7 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
 
 
 def by_unique_name(members: Sequence[Entry]) -> dict[str, Entry]:
-    """Return `members` by name, made unique by the end of the member's ID where necessary.
+    """Return `members` by name.  A duplicate name gets the last four digits of the ID appended.
 
     etcd does not require the names of members to be unique.
     """

@@ -21,7 +21,7 @@ ADOPT_ACCEPT_VALUES = (ACCEPT_QUOTA, ACCEPT_V2, ACCEPT_PEERS)
 
 
 def loss_blockers(cluster: FoundCluster, settings: Settings) -> Iterator[Reason]:
-    """Yield a blocker for each loss by the adoption that -adopt-accept does not accept.
+    """Yield a blocker for whatever the adoption would lose, unless -adopt-accept names it.
 
     The cluster may lose part of its quota, or its v2 keys.  If a member's quota and v2 keys could
     not be read, both losses must be accepted.

@@ -29,7 +29,7 @@ DIAGNOSE_INTERVAL_SECONDS = 60.0
 
 
 def plan_move(context: Context) -> Context:
-    """Mark the members that must leave, or finish the move if none of them is left."""
+    """Mark the members that a move into or out of Mesos replaces, or finish the move."""
     context = _forget_former_external_members(context)
     record = context.model.record
     move = record.move
@@ -62,7 +62,7 @@ def _must_leave(stage: MoveStage, member: Member, external_count: int) -> bool:
     """Return whether `member` must leave at this stage of the move."""
     if stage is MoveStage.OUT:
         return member.outside is None
-    # The last external member stays until the operator confirms, because clients may know only it.
+    # The last external member stays until the operator confirms, as clients may know no other URL.
     return member.outside is not None and (stage is MoveStage.FINISHING or external_count > 1)
 
 

@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 def request_copy_reports(context: Context) -> Context:
-    """Send DescribeCopy to the executors whose data is not known well enough, and repeat it."""
+    """Ask executors which data they hold (DescribeCopy), and repeat that at intervals."""
     for status in _tasks_to_describe(context.model, context.now):
         model = context.model
         task_id = status.task_id
@@ -58,8 +58,9 @@ def request_copy_reports(context: Context) -> Context:
 def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
     """Yield the status of each running task whose executor should describe its copy of the data.
 
-    These are members that an earlier scheduler launched or made a seed.  During an outage, they
-    also include members that do not answer probes, and strays (tasks that belong to no member).
+    A member is asked if its executor has not reported to this scheduler yet, or unexpectedly
+    reports being a reseed's seed (the new cluster's first member).  During an outage, members that
+    fail probes are asked too, and so are tasks that belong to no member.
     """
     outage = model.record.served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
@@ -77,8 +78,8 @@ def _tasks_to_describe(model: Model, now: float) -> Iterator[TaskStatus]:
         else:
             # A status without a UUID or data is the master's: the executor has not reported to us.
             executor_has_reported = bool(status.uuid or status.data)
-            inherited = not executor_has_reported or _is_unexpected_seed(model, member)
-            should_ask = inherited and model.awaits_copy_report(task_id, now)
+            data_is_unknown = not executor_has_reported or _is_unexpected_seed(model, member)
+            should_ask = data_is_unknown and model.awaits_copy_report(task_id, now)
         if should_ask:
             yield status
 
@@ -128,10 +129,10 @@ def record_etcd_down_cause(context: Context, task_id: str, reported_cause: str) 
     other_tasks = without(_only_known_tasks(model, model.etcd_down), task_id)
     if cause is None:
         return context.update(etcd_down=other_tasks)
-    # Probe at once: the gate needs to know whether the other members still commit writes.
-    progress = evolve(model.write_probe, next_probe_at=context.now)
+    # Try a write at once: the safety gate must know whether the other members still commit.
+    write_probe = evolve(model.write_probe, next_probe_at=context.now)
     context = context.update(
-        etcd_down={**other_tasks, task_id: (cause, context.now)}, write_probe=progress
+        etcd_down={**other_tasks, task_id: (cause, context.now)}, write_probe=write_probe
     )
     member = model.record.member_of_task(task_id)
     if member is None:

@@ -96,7 +96,7 @@ def _leaderless_since(view: MemberView, health: MemberHealth, now: float) -> flo
 def _save_probe_facts(context: Context, member: Member, health: MemberHealth) -> Context:
     """Save what a probe proves: the member's ID and version, the cluster's ID, and its revision.
 
-    Once a voter serves, the cluster is marked as `served`, and is never bootstrapped empty again.
+    Once a voter serves clients, `served` is saved, so that no empty cluster replaces this one.
     """
     model = context.model
     if model.record.cluster_id and model.record.cluster_id != health.cluster_id:
@@ -126,7 +126,7 @@ def _save_probe_facts(context: Context, member: Member, health: MemberHealth) ->
 def handle_progress_made(context: Context) -> Context:
     """Record that a quorum has committed the scheduler's test write, and schedule the next one."""
     event = event_of(context, e.ProgressMade)
-    # The test write has no member of its own, so its schedule is that of the member "".
+    # An empty member name selects the schedule of the test write.
     progress = ProgressView(
         committed_at=context.now,
         next_probe_at=next_probe_at(context.model, member="", now=context.now),
@@ -151,7 +151,7 @@ def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
 def _update_external_members(context: Context, listing: MemberList) -> Context:
     """Copy the URLs of external members from etcd's member list into the record.
 
-    If the list shows that one has just started, its time to catch up begins now.
+    If an external member has just started, its timeout for catching up begins now.
     """
     for member in external_members(context.model.record):
         entry = listing.by_id(member.id)

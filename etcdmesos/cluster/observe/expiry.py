@@ -63,7 +63,7 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
         return False  # This scheduler has no CA, or its CA has expired.
     if report.rejected_epoch == model.record.epoch:
         return False  # The member has already rejected a certificate from this scheduler.
-    # Less than half the lifetime is left, and the CA lasts long enough to issue a later expiry.
+    # The certificate has less than half its lifetime left, and the CA outlasts it.
     overdue = expiry.own_until < min(tls.until, unix_now + tls.lifetime / 2)
     expired_by_agent_clock = expiry.usable_until < report.clock
     return overdue or expired_by_agent_clock

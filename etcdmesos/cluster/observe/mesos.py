@@ -98,12 +98,13 @@ def handle_disconnected(context: Context) -> Context:
 def schedule_resubscribe(context: Context, reason: str, *, not_ready: bool = False) -> Context:
     """Drop the subscription and its offers, and schedule the next attempt with exponential backoff.
 
-    `not_ready` means that the master is still starting.  For a limited time, such attempts are
-    repeated quickly and do not count as failures.
+    The delay grows from `subscribe_first` to `subscribe_most` seconds.  `not_ready` means that the
+    master is still starting.  For up to `not_ready_limit` seconds, the scheduler then retries every
+    `not_ready_again` seconds, and counts no failure.
     """
     mesos = context.model.mesos
     settings = context.model.settings
-    if not not_ready:
+    if not not_ready:  # The attempt failed for another reason.
         not_ready_since = None
     elif mesos.not_ready_since is None:
         not_ready_since = context.now
@@ -170,9 +171,9 @@ def exit_scheduler(context: Context) -> Context:
 def handle_master_state_read(context: Context) -> Context:
     """Keep the master's list of agents and of frameworks with this framework's name.
 
-    Tasks and volumes that the record has not created yet are noted in `newer_than_record`, because
-    they show that the record is outdated.  A response to an earlier subscription's request is
-    dropped.
+    A task or volume that was created after the record was written shows that the record is
+    outdated, and is noted in `newer_than_record`.  A response to an earlier subscription's request
+    is dropped.
     """
     event = event_of(context, e.MasterStateRead)
     mesos = context.model.mesos

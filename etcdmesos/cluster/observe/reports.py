@@ -69,7 +69,7 @@ def _learn_cluster_id(context: Context, report: Report) -> Context:
     """Save the cluster ID from an executor's report, if the record has none.
 
     That happens if quorum was lost before any probe reached a member.  A seed's report is ignored,
-    because a seed belongs to a new cluster.
+    because a seed is the first member of a new cluster, with another ID.
     """
     record = context.model.record
     id_missing = record.served and not record.cluster_id and record.restore is None
@@ -82,10 +82,10 @@ def _learn_cluster_id(context: Context, report: Report) -> Context:
 def _raise_epoch_above(context: Context, epoch: int) -> Context:
     """Raise this scheduler's epoch above `epoch`, which an executor has seen.
 
-    An executor ignores commands with a lower epoch than one that it has seen.  This scheduler's
+    An executor ignores commands whose epoch is below the highest it has seen.  This scheduler's
     epoch can be too low after the record was lost and rebuilt.  Raising it is safe even if another
-    scheduler has taken over: that one has written the record, so saving the new epoch fails, and
-    this one exits.
+    scheduler has taken over: the successor has written the record, so saving the new epoch fails,
+    and this scheduler exits.
     """
     model = context.model
     if epoch <= model.record.epoch or not model.may_change_record:

@@ -176,9 +176,9 @@ def handle_record_exposed(context: Context) -> Context:
 
 
 def handle_record_archived(context: Context) -> Context:
-    """Exit once the record is archived if the cluster is to be forgotten.  Otherwise load again.
+    """After the record is archived, exit if the operator asked to forget the cluster.
 
-    In the second case, -rebuild-record has archived an unreadable record, and builds a new one.
+    Otherwise -rebuild-record has archived an unreadable record.  Load again, to build a new one.
     """
     name = event_of(context, e.RecordPutAside).name
     settings = context.model.settings

@@ -98,7 +98,7 @@ def _track_member_loss(
     """Record when the member's executor exited or became unreachable.
 
     A member that was just lost may have the newest data, so a recovery waits for it for a while.
-    During a reseed, that wait starts again when its agent returns and reports the exit.
+    During a reseed, the wait starts again when the member's agent returns and reports the exit.
     """
     model = context.model
     was_running = previous is not None and previous.state in EXECUTOR_RUNNING_STATES
@@ -121,8 +121,8 @@ def _match_unrecorded_task(context: Context, status: TaskStatus) -> Context:
     """Assign a task that the record lacks to its member, or note that it is unexpected.
 
     A rebuilt record has a placeholder for a member whose task Mesos did not know.  A running task
-    with that member's name replaces it.  Any other task that the record has not launched yet proves
-    that the record is outdated.
+    with that member's name replaces the placeholder.  Any other task that was launched after the
+    record was written proves that the record is outdated.
     """
     record = context.model.record
     member = record.member(member_name(status.task_id))
@@ -179,12 +179,12 @@ def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
 
 
 def _disproves_death(model: Model, status: TaskStatus) -> bool:
-    """Return whether `status` shows a task running that only the master had reported as gone."""
+    """Return whether the task is running after all, although the master reported it as gone."""
     return model.tasks[status.task_id].presumed_gone and status.state in ALIVE
 
 
 def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
-    """Ignore a late update of a task that is proven dead, but let a final one end its kill."""
+    """Ignore a late update of a dead task, but stop repeating KILL if the update is final."""
     if status.terminal:
         return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
     return context
@@ -289,7 +289,7 @@ def _handle_member_update(context: Context, member: Member, status: TaskStatus) 
 
 
 def _mark_cluster_served(context: Context, member: Member) -> Context:
-    """Save that the cluster has served clients, because the executor of `member` has seen that.
+    """Save that the cluster has served clients, as the executor of `member` has reported.
 
     The cluster may have acknowledged writes, even if no probe ever finds it with a leader.  The
     mark keeps it from being abandoned and bootstrapped empty again.
@@ -306,7 +306,7 @@ def _forget_earlier_tasks(
     """Drop the member's earlier tasks once its newest has started.  Also return the updated member.
 
     The new executor has checked that no other process uses the data.  If an earlier, unreachable
-    task ever returns, it is a stray.
+    task ever returns, it belongs to no member and is killed.
     """
     newest_task = member.tasks[-1]
     if status.task_id != newest_task.id or len(member.tasks) == 1:
@@ -324,14 +324,14 @@ def _forget_earlier_tasks(
 
 
 def _save_data_state_at_exit(context: Context, member: Member, status: TaskStatus) -> Context:
-    """Save whether the member's data is gone, and where it is, from its task's final update.
+    """Save what a task's final update says about the member's data: its path, and if it is gone.
 
-    The update names the agent's work directory, which a rebuilt record lacks, and which a container
-    with an image needs.
+    The update has the sandbox's absolute path.  A rebuilt record knows only the relative path, but
+    a container with an image needs the absolute one.
     """
     details = parse_update_data(status.data)
-    # A machine with another name may merely have the address of the machine with the data, so it
-    # cannot prove that the data is gone.
+    # "No data found" counts only if the task ran on the machine that had the data.  Another machine
+    # may have taken over its IP address or its hostname.
     same_hostname = _launch_hostname(member, status) == member.hostname
     same_machine = same_hostname and not found_by_name_only(member)
     data_gone = found_no_data(status) and same_machine
@@ -350,7 +350,7 @@ def _launch_hostname(member: Member, status: TaskStatus) -> str:
 
 
 def confirm_death_if_silent(context: Context, member: Member) -> Context:
-    """Mark tasks that only the master reports as gone as dead, once their member is silent too.
+    """Mark a member's tasks as dead if the master reports them gone and probes time out too.
 
     The master's report alone is no proof: the agent may be cut off from the master only.
     """
@@ -410,9 +410,9 @@ def handle_executor_stderr(context: Context) -> Context:
 
 
 def explain_task_exit(context: Context, name: str, status: TaskStatus, explanation: str) -> Context:
-    """Append `explanation` wherever the model describes this exit of a task of the member `name`.
+    """Append `explanation` to each description of a task's exit.  `name` is the task's member.
 
-    That is in the task's status, and in the last failure of a bootstrap or of adding a member.
+    The exit appears in the task's status, and may be the last failure of a bootstrap or a join.
     """
     model = context.model
     explained = evolve(status, last_words=explanation)

@@ -67,8 +67,8 @@ def start_rollout(context: Context, *, without_backup: bool = False) -> Context:
     model = with_own_flags(context.model)
     goal = rollout_goal(model.record, model.settings)
     previous = model.record.rollout
-    # Remember the members' present config for an undo.  If an earlier try at the same goal has
-    # already updated some members, the config that it saved is the right one.
+    # Remember the members' present config for an undo.  An earlier rollout with the same flags may
+    # have updated some members already, so prefer the config that it saved.
     former_config = most_common_launch_config(model.record)
     if previous is not None and previous.goal == goal and previous.former:
         former_config = previous.former
@@ -257,7 +257,7 @@ def _reason_to_stop(model: Model) -> str:
 
 
 def _start_automatically(context: Context) -> Context:
-    """Start a rollout if -rolling-update is auto, unless one with the same goal has stopped."""
+    """Start a rollout if -rolling-update is auto, unless one with these flags has stopped."""
     model = context.model
     rollout = model.record.rollout
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":

@@ -119,8 +119,9 @@ def select_launch_settings(context: Context) -> Context:
 def _needs_former_settings(model: Model) -> bool:
     """Return whether members must be launched with their settings from before the rollout.
 
-    That is so during an undo.  It is also so after the rollout has stopped, while the flags are the
-    same and an undo is possible.  Otherwise the next new member would fail because of those flags.
+    They must during an undo.  They also must after the rollout has stopped, if the flags are
+    unchanged and an undo is possible.  Otherwise the next new member would fail because of those
+    flags.
     """
     rollout = model.record.rollout
     if rollout is None:
