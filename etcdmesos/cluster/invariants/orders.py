@@ -149,8 +149,8 @@ def _check_rollback(before: Model, after: Model) -> None:
 def _check_seed(before: Model, after: Model) -> None:
     """Raise InvariantBroken if this step saves a seed while the old cluster could still serve.
 
-    A proven reseed requires that the voters which may still serve are no quorum.  An unproven one
-    may ignore such voters only if that was allowed, and they are unreachable.
+    If the reseed is marked `proven`, the voters that may still serve must be fewer than a quorum.
+    Otherwise each such voter must be unreachable, and the reseed must be allowed without proof.
     """
     reseed = after.record.reseed
     previous = before.record.reseed

@@ -28,8 +28,8 @@ def check_restore(before: Model, step: Step[Model, Record]) -> None:
 def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
     """Raise InvariantBroken if `member` would start from the wrong data.
 
-    A cluster that has served, or is to be restored, must come from a backup and never start empty.
-    A member may restart with its own data, but not while a restore prepares its seed.
+    A cluster must never start empty if it has served before, or is to be restored from a backup.  A
+    member may restart with its own data, but not while a restore prepares the new cluster.
     """
     restore = record.restore
     restarts_with_data = bool(spec.data_from)

@@ -177,8 +177,8 @@ def _check_reconfiguration(step: Step[Model, Record]) -> None:
 def _check_removal(model: Model, command: RemoveMember) -> None:
     """Raise InvariantBroken if `command` removes a serving member that the cluster needs.
 
-    Such a member may leave only if the target number of members serve without it.  Only the
-    members' answers to probes count as serving, and not what Mesos says about their tasks.
+    A serving member may leave only if the rest still reach the target size.  Whether a member
+    serves is decided by its probes, not by its task's state in Mesos.
     """
     serving_ids = _serving_voter_ids(model)
     if command.id in serving_ids and len(serving_ids) <= model.record.target_size:
@@ -237,8 +237,8 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     for task in launched:
         if step.model.record.leftover_of_task(task.id) is not None:
             spec = MemberSpec.from_json(task.data)
-            # A former member's task must be new, and must take over the data without starting etcd.
-            # With `restores`, the executor waits for a restore instead of starting it.
+            # A former member's task must be new, and must keep the data without starting etcd.
+            # `restores` makes the executor wait for commands instead of starting etcd.
             only_keeps_data = spec.restores and spec.data_from
             if not only_keeps_data or before.record.member_or_leftover_of_task(task.id):
                 raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
@@ -255,8 +255,8 @@ def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if the record has too many members, in total or on one agent."""
     record = step.model.record
     settings = step.model.settings
-    # One extra member is allowed during a replacement.  While an external member joins, the member
-    # that it replaces is not marked as leaving yet.
+    # One extra member is allowed during a replacement.  A joining external member counts as a
+    # replacement, although no member is marked as leaving yet.
     external_is_joining = any(
         member.outside is not None and member.role is Role.LEARNER for member in record.members
     )

@@ -30,8 +30,8 @@ def readdressed_names(model: Model) -> frozenset[str]:
 def found_by_name_only(member: Member) -> bool:
     """Return whether the member's last task may have run on another machine of the same name.
 
-    Such a task cannot prove that the data is gone.  It ran at a new address, and the member has no
-    persistent volume that would identify the machine.
+    The task ran at a new address, and no persistent volume identifies the machine.  If such a task
+    finds no data, the data may still exist on the original machine.
     """
     return bool(member.tasks[-1].new_address) and not member.volume
 

@@ -18,7 +18,7 @@ def all_voters_agree(model: Model) -> bool:
 def majority_agrees(model: Model) -> bool:
     """Return whether a majority's data has matched since the CORRUPT alarm, and none differed."""
     view = model.comparison
-    # The repair state changes whenever the alarms or the serving voters do.
+    # The comparison must have begun after the last change of the alarms or the serving voters.
     is_recent = view.last_result_started_at >= view.repair_state_changed_at
     current_member_differs = any(model.record.member(name) for name in view.last_result.differing)
     return is_recent and view.last_result.agreed is not None and not current_member_differs

@@ -18,10 +18,10 @@ _PREFIX = "c105ed00"
 
 
 def closing_alarm(cluster_id: str) -> Alarm:
-    """Return the alarm that closes the cluster `cluster_id`."""
+    """Return the etcd alarm that stops all writes while `cluster_id` is closed for a move."""
     return Alarm(member_id=_PREFIX + cluster_id[-8:], kind=_KIND)
 
 
 def is_closing(alarm: Alarm) -> bool:
-    """Return whether `alarm` was raised to close this cluster or an earlier one."""
+    """Return whether `alarm` stops the writes of a cluster that was closed for a move."""
     return alarm.kind == _KIND and alarm.member_id.startswith(_PREFIX)

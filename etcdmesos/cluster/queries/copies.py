@@ -49,11 +49,11 @@ def revision_in(model: Model, member: Member, cluster_id: str) -> int:
 
 
 def copy_of_member(model: Model, member: Member) -> Copy:
-    """Return the copy that `member` holds."""
+    """Return the revision and the location of the member's data directory."""
     record = model.record
     report = last_report(model, member)
     revision = revision_in(model, member, record.cluster_id)
-    # If a reseed restores a backup, the reported snapshot may be that backup, not the member's own.
+    # If a reseed restores a backup (`point`), the reported snapshot may be that backup.
     uses_own_data = record.reseed is not None and record.reseed.point is None
     if uses_own_data and report and report.snapshot and report.cluster_id == record.cluster_id:
         revision = max(revision, report.snapshot.committed_revision)
@@ -135,8 +135,8 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
 def backups_holding_newest_log(model: Model) -> set[str]:
     """Return the backups whose folders may have the newest segments of the change log.
 
-    Normally that is the backup whose folder the log is being written to.  While no folder is open,
-    it is the two newest backups: the older one keeps these segments until they have been copied.
+    Normally the log is being written to one backup's folder.  Otherwise the two newest backups
+    count, because the older one keeps the segments until they are copied to the newer one.
     """
     backup_with_open_log = model.follower.base
     if backup_with_open_log is None:
@@ -145,7 +145,7 @@ def backups_holding_newest_log(model: Model) -> set[str]:
 
 
 def older_logs(model: Model) -> Mapping[str, Coverage]:
-    """Return, by cluster ID, what the backups and the finished change log folders cover."""
+    """Return, by cluster ID, the revisions in the backups and the finished change log folders."""
     return _older_logs(installation(model), model.follower.older)
 
 
@@ -156,9 +156,10 @@ def _older_logs(index: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> 
 
 
 def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
-    """Return the cluster's ranges of revisions in the change log folder that is being written.
+    """Return the revision ranges in the change log folder that is currently being written.
 
-    The folder belongs to a backup, and counts only while the target lists that backup.
+    The folder belongs to a backup.  It counts only if that backup is of `cluster_id`, and the
+    target still lists it.
     """
     backup = model.follower.base
     if backup and backup.cluster_id == cluster_id and backup.name in installation(model).by_name:

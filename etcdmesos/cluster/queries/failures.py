@@ -83,9 +83,9 @@ def _late_to_start(model: Model, member: Member, now: float) -> bool:
 def _absence_timeout(model: Model, member: Member) -> float:
     """Return for how many seconds a voter may be cut off from the serving members.
 
-    The timeout is short after the agent has left permanently: the agent kills its executors, but
-    Mesos drops their last status updates.  It is longer while etcd reads or rewrites all its data,
-    because a replacement would first have to copy that data.
+    The timeout is short if the agent has left permanently: it has killed its executors, although
+    Mesos does not report that.  The timeout is long while etcd loads or defragments its database,
+    because a replacement would first have to copy that database.
     """
     settings, timeout = model.settings, model.settings.member_timeout
     if any(task.id in model.tasks_of_unregistered_agents for task in member.tasks):

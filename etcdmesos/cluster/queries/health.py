@@ -110,8 +110,8 @@ def _stopped_for_reseed(model: Model, member: Member) -> bool:
 def health_unknown(model: Model, health: Assessment, now: float) -> bool:
     """Return whether a quorum may serve although the probes do not show it yet.
 
-    This is not an outage.  It happens when the scheduler has just started or was suspended, or has
-    answers from before and after a change.
+    This is not an outage.  The scheduler may have just started or been suspended.  Or it may have
+    probed some members before a change of leader or membership, and others after it.
     """
     quorum_known_lost = model.quorum_watch is not None
     if health.serving or quorum_known_lost:
@@ -129,7 +129,7 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
 
 
 def _answers_lag(model: Model, now: float) -> bool:
-    """Return whether a quorum follows a leader and commits writes although the answers differ.
+    """Return whether a quorum commits writes although the members' probe answers disagree.
 
     Some answers are then older than a leader handover or a learner's promotion.
     """

@@ -35,10 +35,12 @@ def blocking_placement(model: Model, now: float) -> tuple[str, ...]:
             if agent not in model.offer_search.ruled_out
         ]
     already_freed = {leftover.name for leftover in model.record.leftovers if leftover.released}
-    kept = kept_data_hosts(model).keys() - already_freed
+    still_kept = kept_data_hosts(model).keys() - already_freed
     # Freeing an agent that already runs a member would not help.
     occupied = _agents_of_members(model)
-    return tuple(sorted(kept & {name for name, agent in on_full_agents if agent not in occupied}))
+    return tuple(
+        sorted(still_kept & {name for name, agent in on_full_agents if agent not in occupied})
+    )
 
 
 def out_of_capacity(model: Model, now: float) -> bool:
@@ -64,7 +66,7 @@ def _agents_of_members(model: Model) -> set[str]:
 
 
 def returned_data(model: Model, now: float) -> tuple[str, ...]:
-    """Return the lost members whose volumes are offered again, and leave a restore no room."""
+    """Return the lost members whose volumes have reappeared, and take the room a restore needs."""
     # These members date from before the record was lost, so only their offered volumes show them.
     if model.restore_view.earlier_members and not model.record.members:
         return tuple(sorted(model.restore_view.earlier_members))

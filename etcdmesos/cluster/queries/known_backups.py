@@ -21,10 +21,10 @@ from etcdmesos.cluster.state.target_notes import notes_of
 
 
 def missing_backups(model: Model) -> str:
-    """Describe the known backups that the target's last list lacks, or return "" if it lacks none.
+    """Return a message if the target no longer lists the newest known backup, or "".
 
-    Such a target counts as unreadable, not as empty.  That ends when the backups return, or when a
-    new backup is taken with a quorum, because that has all of their writes.
+    Such a target counts as unreadable, not as empty, until the backup returns.  A new backup that
+    is taken with a quorum also ends this, because it has all the writes of the missing one.
     """
     catalogue = model.backups.catalogue
     if catalogue is None:

@@ -72,10 +72,10 @@ def _launch_config(settings: Settings, options: Sequence[str], tls: str = "") ->
 
 
 def launched_with(model: Model, member: Member) -> Mapping[str, str]:
-    """Return the known part of the member's launch config.
+    """Return the programs, resources and options of the member's task, as far as they are known.
 
-    A rebuilt record lacks the config, and so does a record of release 4a3379c.  The user and the
-    resources then come from the master's state.
+    They are normally saved in `task.given`.  A rebuilt record lacks them, and so does a record of
+    release 4a3379c.  The user and the resources then come from the master's state.
     """
     task, master_state, settings = member.tasks[-1], model.mesos.master_state, model.settings
     if task.given or master_state is None:
@@ -83,7 +83,7 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     for framework in master_state.frameworks:
         for listed in (*framework.tasks, *framework.completed):
             if (framework.id, listed.id) == (model.record.framework_id, task.id):
-                # A launch config includes the executor's share, and excludes the volume.
+                # Unlike the master's amounts, ours include the executor and exclude the volume.
                 corrections = {
                     "cpus": settings.executor_cpus,
                     "mem": settings.executor_memory,
@@ -165,7 +165,7 @@ def _describe_change(name: str, old: str, new: str) -> str:
 
 
 def _violated_constraint(model: Model, member: Member) -> str:
-    """Return a constraint that the member's agent violates regardless of other members, or ""."""
+    """Return a placement constraint that the member's agent violates on its own, or ""."""
     no_other_members = ()
     violated = first_violated(
         model.settings.constraints, member, no_other_members, more_to_come=True
@@ -202,9 +202,9 @@ def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
 
 
 def options_at_launch(record: Record, config: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the value of `Settings.etcd_options` that produced the launch config `config`.
+    """Return the operator's etcd options in the launch config `config`.
 
-    The config also has the compaction options, which come from the record.  They are left out.
+    The compaction options are left out, because the scheduler derives them from the record.
     """
     options = re.split(r" (?=--)", config.get("options", ""))
     derived = compaction_options(record.auto_compaction)

@@ -48,8 +48,8 @@ def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
 def ignores_hold(model: Model, leftover: Leftover) -> bool:
     """Return whether a former member's executor is late to confirm that etcd is stopped.
 
-    The wait is derived from the number of commands sent, not from the clock.  A suspended scheduler
-    sends none, so its suspension does not count against the executor.
+    The wait is measured by counting the repeated stop commands, not by the clock.  So the time in
+    which this scheduler was suspended does not count against the executor.
     """
     settings = model.settings
     resend_interval = settings.order_again

@@ -114,9 +114,9 @@ def is_unreachable(model: Model, member: Member) -> bool:
 
 
 def is_learner(model: Model, member: Member) -> bool:
-    """Return whether `member` is a learner in the record, and its own status does not disagree.
+    """Return whether `member` is a learner in the record, and has not reported being a voter.
 
-    During a promotion, only the member itself may know that it is already a voter.
+    During a promotion, the member becomes a voter before the record says so.
     """
     if member.role is not Role.LEARNER:
         return False

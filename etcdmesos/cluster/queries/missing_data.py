@@ -23,9 +23,9 @@ def found_no_data(status: TaskStatus) -> bool:
 
 
 def data_search_of(model: Model, member: Member) -> DataSearch:
-    """Return when this scheduler last searched for the member's missing data, and will again.
+    """Return the times of the last and the next search for the member's missing data.
 
-    If it has not searched yet, the first search is due shortly after it subscribed to the master.
+    The first search is due shortly after this scheduler has subscribed to the master.
     """
     since = model.mesos.subscribed_at
     return model.data_searches.get(member.name) or DataSearch(
@@ -34,7 +34,7 @@ def data_search_of(model: Model, member: Member) -> DataSearch:
 
 
 def is_searching_for_data(model: Model, member: Member) -> bool:
-    """Return whether a task was launched on the member's missing data, and has yet to report."""
+    """Return whether a task is searching for the member's missing data, and has yet to report."""
     if not (member.data_gone and member.tasks) or member.tasks[-1].ended:
         return False
     status = model.tasks.get(member.tasks[-1].id)

@@ -22,13 +22,13 @@ def awaits(record: Record, origin: Origin) -> bool:
 
 
 def is_half_rebuilt(record: Record) -> bool:
-    """Return whether `record` is half rebuilt: it has the copies of the data, but no members."""
+    """Return whether the rebuild of a lost record has found data, but added no members yet."""
     # A rebuild lists each copy that it finds as the data of a former member.
     return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling
 
 
 def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
-    """Return the other frameworks that have volumes of this cluster, unless they were given up."""
+    """Return the IDs of earlier frameworks that still have volumes of this cluster."""
     state = model.mesos.master_state
     if state is None or not state.idle_volumes:
         return ()
@@ -37,10 +37,10 @@ def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
 
 
 def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
-    """Return the labels of those `volumes` that an earlier framework reserved for this cluster.
+    """Return the reservation labels of the `volumes` that belong to an earlier framework.
 
-    A framework is ignored if it was torn down, has another name, or the operator has abandoned its
-    data.
+    Only volumes for this cluster's name count.  A framework is ignored if it was torn down, has
+    another name, or the operator has abandoned its data.
     """
     state, settings = model.mesos.master_state, model.settings
     ignored_ids = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
@@ -96,7 +96,8 @@ def namesake_blocker(model: Model) -> Reason | None:
 def empty_bootstrap_blocker(record: Record) -> Reason:
     """Explain why `record` forbids an empty cluster.
 
-    Either it expects data from a flag that this scheduler lacks, or the cluster has existed before.
+    Either the cluster has existed before, or the record expects -restore-from or -adopt and this
+    scheduler lacks that flag.
     """
     flag = {Origin.BACKUP: "-restore-from", Origin.ADOPTED: "-adopt"}.get(record.origin)
     code = Code.CLUSTER_EXISTED if flag is None else Code.ORIGIN_FLAG_MISSING

@@ -60,8 +60,10 @@ def is_listed_with_data(model: Model, member: Member) -> bool:
 
 def written_off(model: Model, member: Member) -> bool:
     """Return whether the member's data was not found, or the operator has declared it dead."""
-    last = model.tasks.get(member.tasks[-1].id)
-    return member.data_gone or (last is not None and last.state is TaskState.GONE_BY_OPERATOR)
+    last_status = model.tasks.get(member.tasks[-1].id)
+    return member.data_gone or (
+        last_status is not None and last_status.state is TaskState.GONE_BY_OPERATOR
+    )
 
 
 def may_turn_up(model: Model, member: Member) -> bool:
@@ -119,8 +121,8 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
 def _restart_cannot_restore_quorum(model: Model, member: Member) -> bool:
     """Return whether waiting longer for a restarted member cannot bring the quorum back.
 
-    Its entry in `model.restarts` does not tell: that stays for longer, in order to slow down a
-    member that keeps crashing.
+    An entry in `model.restarts` does not mean that the restart is still in progress.  The entry is
+    kept longer, to slow down a member that keeps crashing.
     """
     if member not in reachable_members(model):
         # An earlier task may be unreachable while each new task exits because it finds no data.
@@ -159,7 +161,7 @@ def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reaso
 def restart_blocker(model: Model, now: float) -> Reason | None:
     """Return why this scheduler cannot restart the members that a quorum needs, or None.
 
-    The scheduler may lack their etcd version, or the role of their volumes.
+    The scheduler may lack their etcd version, or the Mesos role that owns their volumes.
     """
     if (blocker := missing_etcd_blocker(model, now)) is not None:
         return blocker
@@ -215,16 +217,18 @@ def restart_shortage_kind(model: Model, member: Member) -> ShortageKind | None:
 
 
 def start_blocked_until(model: Model, member: Member) -> float:
-    """Return until when the member's data counts as reachable although etcd does not start.
+    """Return until when to keep waiting for a member whose executor fails to start etcd.
 
-    Each restart that reaches the agent and then fails in the executor extends this time.  The
-    result is 0.0 if the last restart did not fail in that way.
+    Such a failure shows that the agent is reachable and may have the data, so each one extends the
+    wait.  The result is 0.0 if the last restart did not fail in that way.
     """
     restart = model.restarts.get(member.name)
     if restart is None or not has_data(model, member):
         return 0.0
-    last = model.tasks[member.tasks[-1].id]
-    failed_in_executor = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    if failed_in_executor and not found_no_data(last):
+    last_status = model.tasks[member.tasks[-1].id]
+    failed_in_executor = (
+        last_status.state is TaskState.FAILED and last_status.source == "SOURCE_EXECUTOR"
+    )
+    if failed_in_executor and not found_no_data(last_status):
         return restart.retry_at + reseed_timeout(model)
     return 0.0

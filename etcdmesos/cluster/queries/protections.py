@@ -55,7 +55,7 @@ def with_protections(record: Record, model: Model) -> Record:
     cluster_existed = record.served or model.store.rebuilding
     target_is_new_to_record = merged.target and not record.protections.target
     if cluster_existed and target_is_new_to_record:
-        # The target may have backups that were encrypted with keys which the record lacks.
+        # The target may have backups whose encryption keys the record does not list.
         merged = evolve(merged, keys_unknown=True)
         record = with_notes(record, backups_unknown=model.store.rebuilding)
     model = model if record is model.record else evolve(model, record=record)
@@ -66,8 +66,8 @@ def with_protections(record: Record, model: Model) -> Record:
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     notes = notes_of(record)
     if merged.public_keys and notes.newest_backup:
-        # Ignore the keys in the manifests.  Otherwise an attacker who can write to the target could
-        # add a key to a manifest, and read all later backups.
+        # Ignore the encryption keys in the manifests.  Otherwise an attacker who can write to the
+        # target could add a key to a manifest, and read all later backups.
         stored = evolve(stored, public_keys=())
     # Manifests from before the operator last accepted weaker settings must not undo that choice.
     if acknowledged_at >= notes.protections_acknowledged_at:
@@ -79,10 +79,11 @@ def with_protections(record: Record, model: Model) -> Record:
 
 @memoised
 def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protections, float]:
-    """Return the safest settings in `manifests`, and when an operator last accepted weaker ones.
+    """Return the safest backup and reseed settings in `manifests`, and a Unix time.
 
-    Only the manifests since that time count.  The newest manifest is not enough: its scheduler may
-    have seen neither the record nor the older backups.
+    At that time an operator last accepted weaker settings, so earlier manifests are ignored.  All
+    later ones are merged, because a scheduler with weak flags and no record may have written the
+    newest.
     """
     # groupby() skips consecutive duplicates.
     parsed = [from_manifest(stored) for stored, _ in groupby(m.protections for m in manifests)]
@@ -94,7 +95,7 @@ def _protections_in_manifests(manifests: tuple[Manifest, ...]) -> tuple[Protecti
 def target_has_protections(model: Model) -> bool:
     """Return whether the manifests hold the backup and reseed settings that are in force.
 
-    If so, a record that is rebuilt from them gets these settings back.
+    If so, a lost record gets these settings back when it is rebuilt from the backups.
     """
     stored, acknowledged_at = _protections_in_manifests(lineage_backups(model))
     if acknowledged_at < notes_of(model.record).protections_acknowledged_at:

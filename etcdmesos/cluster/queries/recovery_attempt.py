@@ -36,7 +36,7 @@ def report_of(model: Model, member: Member) -> Report | None:
 
 
 def reports_state(model: Model, member: Member, *states: ExecutorState) -> bool:
-    """Return whether the member's executor reported one of `states` in the current attempt."""
+    """Return whether the member reported one of `states` in the current reseed or restore."""
     report = report_of(model, member)
     return report is not None and report.standing in states
 
@@ -99,9 +99,9 @@ def seed_of(record: Record) -> Member | None:
 
 
 def seed_restarted(record: Record) -> bool:
-    """Return whether the seed runs in a later task than the task that restored its data.
+    """Return whether the new cluster's first member was restarted after it restored its data.
 
-    The later task's executor knows nothing about the attempt.
+    Its new executor then knows nothing about the reseed or restore.
     """
     if record.reseed is not None:
         return record.reseed.restarted
@@ -115,7 +115,7 @@ def seed_started(model: Model, seed: Member) -> bool:
 
 
 def command_fields(model: Model, member: Member) -> dict[str, Any]:
-    """Return the fields that every command to the member's executor has in the current attempt."""
+    """Return the fields common to all commands to `member` in the current reseed or restore."""
     attempt = model.record.reseed or model.record.restore
     assert attempt is not None
     task_id, epoch = member.tasks[-1].id, model.record.epoch
@@ -123,7 +123,7 @@ def command_fields(model: Model, member: Member) -> dict[str, Any]:
 
 
 def needs_snapshot(model: Model, member: Member) -> bool:
-    """Return whether the member's etcd still owes a snapshot, and may be able to save it."""
+    """Return whether the member has yet to try saving a snapshot, and its etcd is not silent."""
     report = report_of(model, member)
     already_tried = report is not None and (
         report.snapshot is not None or command_failure(report, orders.TakeSnapshot)
@@ -132,7 +132,7 @@ def needs_snapshot(model: Model, member: Member) -> bool:
 
 
 def awaiting_snapshot(model: Model) -> tuple[Member, ...]:
-    """Return the reachable members that still owe a snapshot."""
+    """Return the reachable members that have yet to try saving a snapshot."""
     return tuple(member for member in reachable_members(model) if needs_snapshot(model, member))
 
 

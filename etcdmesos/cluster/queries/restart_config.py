@@ -63,7 +63,7 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
         if _ran_same_etcd(member, artifacts):
             return artifacts
     if current_fits_data and rollout is not None and not rollout.stopped:
-        return current  # the rollout brings it to all members anyway
+        return current  # the rollout will give every member this etcd anyway
     old = parse_version(version_of(member))
     new = parse_version(current.etcd_version)
     minor_version_differs = old is not None and new is not None and old[:2] != new[:2]
@@ -123,9 +123,9 @@ def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
     A member that ran out of memory first tries more memory.  The last choice is limited to the
     member's previous resources, because its agent may be too small for the current flags.
     """
-    last, restart = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
+    last_status, restart = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
     settings, previous = _keeping_capacity(model, member), launched_with(model, member)
-    if last is not None and last.reason == OUT_OF_MEMORY:
+    if last_status is not None and last_status.reason == OUT_OF_MEMORY:
         # Double the memory with each restart.
         earlier_restarts = restart.tries if restart is not None else 0
         yield evolve(settings, memory=settings.memory * 2.0 ** (1 + earlier_restarts))

@@ -31,8 +31,8 @@ def highest_revision(model: Model) -> int:
 def newest_visible_revision(model: Model) -> int:
     """Return the newest known revision that clients of the current cluster may have seen.
 
-    If the cluster was recovered without a revision bump, the record has only its first revision.
-    Newer ones are then known only from this scheduler's probes of the members.
+    That is normally the record's highest revision.  After a reseed or restore without a revision
+    bump, that number may be the old cluster's, so the members' probes are used instead.
     """
     record = model.record
     recovery = next(

@@ -86,8 +86,8 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         return Candidate(member=member, position=LogPosition(), snapshot=fetched, learner=learner)
     position = report.position
     if reseed.member and command_failure(report, orders.MeasureCopy):
-        # Only a snapshot from a copy of the data includes the uncommitted entries of the raft log,
-        # and that copy failed.  The operator has named this member, so do without these entries.
+        # Copying the data failed, so the snapshot lacks the raft log's uncommitted entries.  The
+        # operator has named this member, so do without them.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     complete = snapshot is not None and snapshot.covers_index(position.last_index)
     if (

@@ -33,9 +33,10 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
 
 
 def _unrecorded_seeds(model: Model) -> Iterator[str]:
-    """Yield the tasks that seed the current attempt although the record has not chosen them.
+    """Yield the tasks that have started a new cluster although the record has not chosen them.
 
-    Each seed has its own generation, so such a task was chosen by a newer version of the record.
+    Each attempt at a reseed or restore has one generation and one seed member.  Another seed in
+    that generation must have been chosen by a newer version of the record.
     """
     record = model.record
     if record.reseed is not None:
@@ -53,7 +54,7 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
 
 
 def is_newer(record: Record, name: str) -> bool:
-    """Return whether `name` is a task or member that `record` has not launched yet."""
+    """Return whether the member or task `name` has a number that `record` has not reached yet."""
     match = _NAME.fullmatch(name)
     if match is None:
         return False

@@ -54,11 +54,10 @@ def with_restart_tls(member: Member, settings: Settings) -> Member:
 
 
 def with_usable_tls(record: Record, settings: Settings) -> Record:
-    """Return `record` with optional TLS used only if this scheduler has certificates.
+    """Return `record` with `Member.certified` cleared or set to suit this scheduler's flags.
 
-    `Member.certified` makes the scheduler connect with TLS, so it is cleared if this scheduler has
-    no certificates.  The member also answers without TLS.  It keeps its own certificate, so a later
-    scheduler can set the field again.
+    That field makes the scheduler use TLS with a member that also accepts plain connections.  A
+    scheduler without certificates clears it.  A later scheduler with certificates sets it again.
     """
 
     def adjusted(member: Member) -> Member:

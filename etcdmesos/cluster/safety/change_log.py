@@ -32,7 +32,7 @@ def applies(model: Model, member: Member) -> bool:
 
 
 def followed(model: Model) -> bool:
-    """Return whether this scheduler read the cluster's changes while the cluster served.
+    """Return whether this scheduler kept the change log up to date while the cluster served.
 
     The backup target then has nothing newer than `last_revision`.
     """
@@ -58,7 +58,7 @@ def failed_search(model: Model) -> LogSearch | None:
 
 
 def search_for(model: Model, member: Member) -> LogSearch | None:
-    """Return the last search if it started at the revision of the member's snapshot, or None."""
+    """Return the last change log search if it began where the member's snapshot ends, or None."""
     search = last_search(model)
     candidate = candidate_of(model, member)
     if search and candidate and search.continuation.after == candidate.own_revision:
@@ -73,11 +73,11 @@ def last_revision(model: Model) -> int:
 
 
 def is_complete(model: Model, search: LogSearch) -> bool:
-    """Return whether `search` has found everything that the backup target can add."""
+    """Return whether `search` has found all the newer writes that the change log has."""
     target_was_read = search.continuation.stored
     if target_was_read:
         return True
-    # A search in memory is enough if this scheduler knows where the log ends, and it got that far.
+    # Only memory was searched.  That is enough if the search reached the known end of the log.
     return followed(model) and search.continuation.last >= last_revision(model)
 
 
@@ -92,7 +92,7 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
     if search.continuation.last > revision:
         # The snapshot lacks writes of the log.  Use the backup only if adding them has failed.
         return NOT_EXTENDED in reseed.failures
-    # The log adds keys, but not changes to etcd's users, which only a later backup would have.
+    # The log has no changes to etcd's users.  A backup later than the snapshot may have some.
     own_revision = search.continuation.after
     return backup.revision > own_revision and _users_may_differ(model, backup, own_revision)
 
@@ -104,11 +104,11 @@ def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
     compared with the last backup before `revision` that was taken with a quorum.
     """
     backups = copies.installation(model).backups_of_cluster(backup.cluster_id)
-    before = next(
+    earlier_backup = next(
         (older for older in backups if older.revision < revision and not older.survivor), None
     )
-    unknown = backup.users is not None and not backup.users.known
-    return unknown or before is None or before.users != backup.users
+    users_unknown = backup.users is not None and not backup.users.known
+    return users_unknown or earlier_backup is None or earlier_backup.users != backup.users
 
 
 def damaged_segments(model: Model) -> tuple[str, ...]:

@@ -44,8 +44,8 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
     for other in all_voters:
         if _restarting(model, other, now):
             return Wait(Reason(Code.RESTARTING_EXPIRED, member=other.name))
-    # An expired member still votes over the connections that it already has.  A member that serves
-    # without answering this scheduler may need that vote.
+    # An expired member still votes over its existing connections.  Another member may be serving
+    # clients although this scheduler cannot reach it, and may need that vote.
     unseen = tuple(m.name for m in all_voters if may_serve_unseen(model, m, now))
     if unseen and not has_quorum(sum(answers(model, m) for m in all_voters), len(all_voters)):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
@@ -86,8 +86,8 @@ def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
 def _restarting(model: Model, member: Member, now: float) -> bool:
     """Return whether `member` is still restarting, so that the next restart has to wait.
 
-    Mesos may delete a sandbox that has no task, so only one member at a time is left without one.
-    A member whose agent fails during its restart delays the others by -reseed-timeout.
+    Mesos may delete a sandbox that has no task, so members restart one at a time.  If a member's
+    agent fails during the restart, the others wait for -reseed-timeout.
     """
     timeout = reseed_timeout(model)
     restart = model.restarts.get(member.name)

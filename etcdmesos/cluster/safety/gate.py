@@ -230,7 +230,7 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
     """Return whether a new task for `member` would get other flags, and may be tried now.
 
     Without a quorum every member's data is needed.  Mesos may delete a sandbox that has no task, so
-    only one member at a time is left without one.
+    no task is killed while another member is between two tasks.
     """
     restarts = model.restarts.get(member.name)
     wanted = current_launch_config(model.record, model.settings)
@@ -303,7 +303,7 @@ def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Ve
 
 
 def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
-    """Grant a closure while a quorum serves and no operation is in progress."""
+    """Grant closing the cluster for a move if a quorum serves and no operation is in progress."""
     for operation in Operation:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
@@ -311,17 +311,20 @@ def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Ver
 
 
 def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
-    """Grant stopping all writes if a closure is saved, and is not being undone."""
+    """Grant stopping all writes if the cluster is being closed for a move, and not reopened."""
     return _grant_if(model.record.closure is not None and not model.record.closure.reopening)
 
 
 def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
-    """Grant disarming the alarm of this cluster's closure, or one inherited from another cluster.
+    """Grant disarming the alarm that stopped all writes when a cluster was closed for a move.
 
-    A cluster that was restored from a closed one inherits that alarm with the snapshot.
+    The closure must be in the record, unless the alarm is another cluster's.  A restored cluster
+    inherits such an alarm with the snapshot of a closed cluster.
     """
-    inherited = act.alarm != closing_alarm(model.record.cluster_id)
-    return _grant_if(is_closing(act.alarm) and (inherited or model.record.closure is not None))
+    of_other_cluster = act.alarm != closing_alarm(model.record.cluster_id)
+    return _grant_if(
+        is_closing(act.alarm) and (of_other_cluster or model.record.closure is not None)
+    )
 
 
 def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
@@ -329,8 +332,10 @@ def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float)
     if act.alarm.kind != CORRUPT:
         return Granted()  # etcd raises NOSPACE again if it has to
     record = model.record
-    removed = bool(record.corrupt_removed) and not any(m.corrupt for m in record.members)
-    return _grant_if(removed and all_voters_agree(model) and not is_closing(act.alarm))
+    corrupt_all_removed = bool(record.corrupt_removed) and not any(
+        m.corrupt for m in record.members
+    )
+    return _grant_if(corrupt_all_removed and all_voters_agree(model) and not is_closing(act.alarm))
 
 
 def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
@@ -340,7 +345,7 @@ def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdic
 
 
 def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
-    """Grant stopping a member's etcd in the stages of a reseed that need it, except on the seed."""
+    """Grant stopping a member's etcd if the reseed's stage needs that.  The seed keeps running."""
     reseed = model.record.reseed
     stages_without_hold = (ReseedStage.MEASURING, ReseedStage.RELEASING)
     members_must_stop = reseed is not None and reseed.stage not in stages_without_hold
@@ -352,7 +357,7 @@ def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) ->
     healthy_long_enough = (
         model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
     )
-    only_lists_files = not act.before  # no generation is below 0, so nothing is deleted
+    only_lists_files = not act.before  # `before` is a generation, and none is below 0
     return _grant_if(model.record.reseed is None and (healthy_long_enough or only_lists_files))
 
 
@@ -390,8 +395,8 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     settings, catalogue = model.settings.backups, model.backups.catalogue
     if settings is None or catalogue is None or missing_backups(model):
         return ()
-    # Keep the backups that undo a restore, hold a former member's data, are being drilled, or have
-    # the newest part of the change log.
+    # Keep the backups that undo a restore (`before`), hold a former member's data, are being
+    # test-restored, or have the newest part of the change log.
     needed = {restored.before for restored in model.record.restores}
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
@@ -413,7 +418,7 @@ def _expired(
 ) -> tuple[str, ...]:
     """Return the framework's backups that are not `needed` and that no retention keeps.
 
-    Both this scheduler's own retention and the cluster's saved `retentions` apply.
+    Two kinds of retention apply: this scheduler's flags, and the cluster's saved `retentions`.
     """
     own_backups = (b for b in catalogue.backups if origin_in(b.name) == framework_hash)
     backup_size = next((backup.size for backup in own_backups), 0)
@@ -462,8 +467,8 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
 def stop_task(context: Context, act: acts.StopTask) -> Context:
     """Send a KILL for the task.
 
-    Mesos does not enforce a KILL.  Soon after the grace period, the gate repeats it with a SHUTDOWN
-    of the executor, which the agent does enforce.
+    Mesos does not enforce a KILL.  So `kill_again` seconds after the grace period, the KILL is
+    repeated together with a SHUTDOWN of the executor, which the agent does enforce.
     """
     model, now = context.model, context.now
     previous = model.pending_kills.get(act.task_id)
@@ -482,11 +487,11 @@ def stop_task(context: Context, act: acts.StopTask) -> Context:
     return context.emit(c.Shutdown(executor_id=act.executor_id, agent_id=act.agent_id))
 
 
-def remove_member(context: Context, entry: ListedMember, name: str, through: Member) -> Context:
-    """Ask the member `through` to remove `entry`.  `name` is "" if the record lacks the entry."""
+def remove_member(context: Context, entry: ListedMember, name: str, via_member: Member) -> Context:
+    """Ask `via_member` to remove `entry` from etcd.  `name` is "" if the record lacks the entry."""
     if not allows(context.model, acts.RemoveFromCluster(entry), context.now):
         return context
-    return context.ask(c.RemoveMember(member=name, id=entry.id, **through.connection_args))
+    return context.ask(c.RemoveMember(member=name, id=entry.id, **via_member.connection_args))
 
 
 def defragment(context: Context, member: Member, revision: int) -> Context:
@@ -502,28 +507,36 @@ ALARM_RETRY_SECONDS = 5.0
 """A request about the closing alarm is repeated after this time, unless probes show its effect."""
 
 
-def stop_writes(context: Context, through: Member) -> Context:
-    """Ask the member `through` to raise the closing alarm and report its revision."""
+def stop_writes(context: Context, via_member: Member) -> Context:
+    """Raise the etcd alarm that stops all writes while the cluster is closed for a move.
+
+    The request goes to `via_member`, which also reports its revision.
+    """
     if not allows(context.model, acts.RaiseClosingAlarm(), context.now):
         return context
     alarm = closing_alarm(context.model.record.cluster_id)
-    command = c.StopWrites(member=through.name, alarm=alarm, **through.connection_args)
+    command = c.StopWrites(member=via_member.name, alarm=alarm, **via_member.connection_args)
     return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
-def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
-    """Ask the member `through` to disarm a closing alarm."""
+def allow_writes(context: Context, alarm: Alarm, via_member: Member) -> Context:
+    """Disarm the etcd alarm that stopped all writes when a cluster was closed for a move.
+
+    The request goes to `via_member`, and takes effect on all members.
+    """
     if not allows(context.model, acts.DisarmClosingAlarm(alarm), context.now):
         return context
-    command = c.AllowWrites(member=through.name, alarm=alarm, **through.connection_args)
+    command = c.AllowWrites(member=via_member.name, alarm=alarm, **via_member.connection_args)
     return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
-def disarm(context: Context, alarm: Alarm, through: Member, every: float | None = None) -> Context:
-    """Ask `through` to disarm an alarm that etcd has raised, at most once in `every` seconds."""
+def disarm(
+    context: Context, alarm: Alarm, via_member: Member, every: float | None = None
+) -> Context:
+    """Ask `via_member` to disarm NOSPACE or CORRUPT, at most once in `every` seconds."""
     if not allows(context.model, acts.DisarmEtcdAlarm(alarm), context.now):
         return context
-    command = c.DisarmAlarm(member=through.name, alarm=alarm, **through.connection_args)
+    command = c.DisarmAlarm(member=via_member.name, alarm=alarm, **via_member.connection_args)
     return context.ask(command, every=every)
 
 
@@ -600,8 +613,8 @@ def discard_command(model: Model, act: acts.DeleteSetAside, now: float) -> order
 def release_resources(context: Context, offer: Offer) -> Context | None:
     """Destroy the volumes of former members in `offer`, and release their reservations.
 
-    If a volume is kept, its other resources are still released, because another member may need
-    them.  The result is None if there is nothing to release.
+    If a volume must be kept, the member's other reservations are still released, because a new
+    member may need them.  The result is None if there is nothing to release.
     """
     model, unix_now = context.model, context.model.unix_time(context.now)
     if readiness_blocker(model) is not None:
@@ -618,12 +631,14 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     if not released:
         return None
     # A destroyed volume leaves reserved disk space behind, which is released too.
-    plain = (without_volume(resource) if volume_id(resource) else resource for resource in released)
+    reservations = (
+        without_volume(resource) if volume_id(resource) else resource for resource in released
+    )
     return context.update_record(volumes_left=tuple(volumes)).emit(
         c.DestroyVolumes(
             offer_ids=(offer.id,),
             volumes=tuple(resource for resource in released if volume_id(resource)),
-            reserved=tuple(resource for resource in plain if claim_of(resource) is not None),
+            reserved=tuple(resource for resource in reservations if claim_of(resource) is not None),
         )
     )
 

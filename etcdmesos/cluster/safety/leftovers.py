@@ -26,8 +26,12 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
     The backup target must have a snapshot of the data.
     """
     leftover = act.leftover
-    listed = leftover.backup in copies.installation(model).by_name
-    if listed and out_of_capacity(model, now) and leftover.name in blocking_placement(model, now):
+    backed_up = leftover.backup in copies.installation(model).by_name
+    if (
+        backed_up
+        and out_of_capacity(model, now)
+        and leftover.name in blocking_placement(model, now)
+    ):
         return Granted()
     return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
 
@@ -36,14 +40,15 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     """Grant deleting a former member's data if no write is lost, or the operator accepts that."""
     leftover = act.leftover
     unix_now = model.unix_time(now)
-    # Missing data may turn up, so it is searched for until its time is up, unless it is corrupt.
+    # Missing data may return when a disk is mounted, so the search continues until `until`.
+    # Corrupt data is not worth that wait.
     search_may_end = unix_now >= leftover.until or leftover.removed_as_corrupt
-    gone = (
+    data_is_gone = (
         search_may_end and just_found_no_data(model, leftover.member, now) and not leftover.backup
     )
     # The next cluster started from the revision `base`.  A revision of 0 was not measured yet.
     cluster_has_all_its_writes = 0 < leftover.revision <= leftover.base
-    if act.by_operator or gone or cluster_has_all_its_writes:
+    if act.by_operator or data_is_gone or cluster_has_all_its_writes:
         return Granted()
     kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not expires(leftover):

@@ -17,10 +17,10 @@ from etcdmesos.cluster.state.model import Model
 
 
 def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
-    """Wait until executors have just searched again for all missing data of members.
+    """Wait for a fresh search for the members' missing data, or return None if none is needed.
 
-    A search needs an offer.  An agent that makes none is unreachable, so -reseed-timeout applies.
-    After an operator's request, the agent only gets the time that an offer takes.
+    Each search needs an offer from the member's agent.  The agent gets -reseed-timeout to make one,
+    or only a short time if the operator has requested the recovery.
     """
     members = model.record.members
     if looking := tuple(member.name for member in members if is_searching_for_data(model, member)):

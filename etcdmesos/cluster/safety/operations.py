@@ -40,10 +40,10 @@ def in_progress(model: Model, operation: Operation, now: float) -> bool:
 
 def operation_blocker(model: Model, operation: Operation, now: float) -> Reason | None:
     """Return a blocker if an operation more urgent than `operation` is in progress, or None."""
-    for other, running in _IN_PROGRESS.items():  # most urgent first
+    for other, is_in_progress in _IN_PROGRESS.items():  # most urgent first
         if other is operation:
             break
-        if running(model, now):
+        if is_in_progress(model, now):
             if other is Operation.MEMBERSHIP:
                 return Reason(Code.MEMBERSHIP_CHANGING)
             return Reason(Code.OPERATION_IN_PROGRESS, operation=other.value)
@@ -51,7 +51,10 @@ def operation_blocker(model: Model, operation: Operation, now: float) -> Reason 
 
 
 def closed(model: Model) -> bool:
-    """Return whether the cluster is being closed, or the target may still mark it as closed."""
+    """Return whether the cluster is closed for a move to another data centre, or being closed.
+
+    While it reopens, it counts as closed until the mark at the backup target is removed.
+    """
     closure = model.record.closure
     return closure is not None and closure.stage is not ClosureStage.RESUMING
 

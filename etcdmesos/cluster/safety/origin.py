@@ -47,8 +47,8 @@ The first value applies after a read has failed, and the second while the first 
 def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     """Decide whether to bootstrap an empty cluster.
 
-    The record must be new, and must not expect data from elsewhere.  Neither Mesos nor the backup
-    target may show an earlier cluster with this name, which an empty one would replace.
+    The record must be new, and must not expect data from elsewhere.  An empty cluster must not
+    replace an earlier cluster with this name, so neither Mesos nor the backups may show one.
     """
     record = model.record
     if (reason := new_cluster_blocker(model)) is not None:
@@ -63,9 +63,8 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
 def may_use_origin_flag(model: Model, now: float) -> Verdict:
     """Decide whether to start a new cluster with -restore-from or -adopt.
 
-    Mesos must show no earlier cluster with this name, and the backup target none that has already
-    used the same flag.  Otherwise a forgotten flag would replace a cluster with the data that it
-    began with.
+    Mesos must show no earlier cluster with this name.  The backups must show no earlier cluster
+    that used the same flag.  Otherwise a forgotten flag would reset a cluster to its initial data.
     """
     if (reason := new_cluster_blocker(model) or earlier_backups_blocker(model)) is not None:
         return Wait(reason)
@@ -93,11 +92,11 @@ def _restores_by_flag(record: Record) -> bool:
 
 
 def unchecked_flag_blocker(model: Model) -> Reason | None:
-    """Return a blocker if -restore-from reads this cluster's target before that has been listed.
+    """Return a blocker if -restore-from would read the backup target before it has been listed.
 
-    The list shows whether an earlier cluster has already used the flag.  The restore began without
-    it, because the wait for the target timed out.  If the target returns, the restore could
-    otherwise read its backup before the next listing.
+    Only the list shows whether an earlier cluster has already used this flag.  A restore begins
+    without the list if the target is down for too long.  When the target returns, the list must be
+    read before the backup.
     """
     restore = model.record.restore
     if restore is None or restore.source.path or restore.source.folder:
@@ -129,22 +128,23 @@ def unended_backups(model: Model) -> tuple[str, ...]:
         return ()
     # Each backup's name contains the hash of its framework's ID.
     catalogue = model.backups.catalogue
-    listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
+    listed_id_hashes = (
+        {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
+    )
     # A cluster whose backups have vanished still blocks, because their folder may not be mounted.
-    names = {name for name in record.unended_backups if origin_in(name) not in listed}
+    names = {name for name in record.unended_backups if origin_in(name) not in listed_id_hashes}
     names.update(
         backup.name
         for backup in model.endings.unended
-        if record.origin is Origin.EMPTY or _used_the_flag(model, backup, listed)
+        if record.origin is Origin.EMPTY or _used_the_flag(model, backup, listed_id_hashes)
     )
     return tuple(sorted(name for name in names if not is_abandoned(model, name)))
 
 
-def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> bool:
+def _used_the_flag(model: Model, backup: Manifest, listed_id_hashes: set[str]) -> bool:
     """Return whether the cluster of `backup` used the -restore-from or -adopt that is given now.
 
-    `listed_origins` are the hashed IDs of the frameworks that have backups at this cluster's
-    target.
+    `listed_id_hashes` identifies the frameworks that have backups at this cluster's target.
     """
     if backup.origin_flags:
         return notes_of(model.record).origin_flag in backup.origin_flags
@@ -153,16 +153,17 @@ def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> 
     if source is None or source.at is not None or not backup.restored_from:
         return False
     if source.newest:
-        # `latest` names no backup.  Assume a match if both it and that backup are from elsewhere.
-        return not source.own and origin_in(backup.restored_from) not in listed_origins
+        # `latest` names no particular backup, so guess.  It is a match if the flag and the earlier
+        # restore both take their backup from elsewhere.
+        return not source.own and origin_in(backup.restored_from) not in listed_id_hashes
     return source.within_folder.name == backup.restored_from
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
-    """Return whether an operator has given up the earlier cluster whose newest backup is `backup`.
+    """Return whether an operator has given up the earlier cluster that took `backup`.
 
-    That is so if it was uninstalled or forgotten, or if the flags ask to start empty despite
-    `backup`.
+    The operator has uninstalled or forgotten that cluster, or the flags ask to start empty despite
+    `backup`, which is its newest.
     """
     return backup in model.settings.start_empty or origin_in(backup) in model.endings.ended_origins
 
@@ -184,7 +185,7 @@ def with_origin(record: Record, settings: Settings) -> Record:
     Only a record that has no cluster yet is changed.
     """
     if is_new(record) and settings.origin_flag not in ("", notes_of(record).origin_flag):
-        # The flag is new or has changed, so the backups that blocked the former one do not apply.
+        # The flag is new or has changed, so forget the backups that blocked the previous flag.
         flag = settings.origin_flag if settings.backups else ""
         record = with_notes(evolve(record, unended_backups=()), origin_flag=flag)
     if not is_new(record) or record.restore is not None:

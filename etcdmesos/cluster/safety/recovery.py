@@ -82,9 +82,9 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.QUORUM_NOT_LOST if serving else Code.QUORUM_NOT_KNOWN_LOST))
     if model.settings.artifacts.restorer is None:
         return Wait(Reason(Code.NO_RESTORE_TOOL))
-    voting = (m for m in external_members(model.record) if m in voters(model.record))
+    external_voters = (m for m in external_members(model.record) if m in voters(model.record))
     # A reseed cannot stop a voter that runs outside Mesos.
-    if external := tuple(m.name for m in voting if not model.has_exited(m)):
+    if external := tuple(m.name for m in external_voters if not model.has_exited(m)):
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
     if not reachable_members(model):
         names = " ".join(
@@ -98,14 +98,14 @@ def may_reseed(model: Model, now: float) -> Verdict:
     """Decide whether to begin a reseed automatically.
 
     A reseed can lose writes, so it is the last resort.  It waits while the members could still
-    recover with their own data, or a newer copy than theirs may exist.
+    recover with their own data.  It also waits while a newer copy may exist elsewhere.
     """
     settings, watch = model.settings, model.quorum_watch
     if watch is not None and (awaited := members_awaited(model, now)):
-        # Their own data has every acknowledged write; a seed's may not.
+        # A restart with their own data loses no acknowledged write, but a reseed may.
         return Wait(*wait_for(model, awaited, now))
-    if isinstance(possible := may_reseed_for_operator(model, now), Wait):
-        return possible
+    if isinstance(precondition := may_reseed_for_operator(model, now), Wait):
+        return precondition
     if watch is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if expired := expired_voters(model, now):
@@ -113,9 +113,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (
-        intact := _intact_data_blocker(model, now, "reseed") or _full_disk_or_crash_blocker(model)
+        blocker := _intact_data_blocker(model, now, "reseed") or _full_disk_or_crash_blocker(model)
     ) is not None:
-        return Wait(intact)
+        return Wait(blocker)
     failed_search = change_log.failed_search(model)
     unreadable = unreadable_copy(model, failed_search)
     # A member with newer data may have returned since the last attempt.
@@ -124,15 +124,16 @@ def may_reseed(model: Model, now: float) -> Verdict:
     )
     if unreadable is not None and unreadable.about["has"] > reachable_revision:
         return Wait(unreadable)  # "has" is the revision of the unreadable copy
-    # A scheduler that has followed the cluster's changes knows what an unreadable target has.
+    # An unreadable target is no risk if this scheduler kept the change log up to date: it then
+    # knows the target's newest revision.
     target_may_be_newer = failed_search or (
         backups_unreadable(model) and not change_log.followed(model)
     )
     if target_may_be_newer and in_force(model).proven_reseed:
         cause = failed_search.failure if failed_search else missing_backups(model)
         return Wait(Reason(Code.BACKUPS_UNREADABLE, said=cause))
-    if (unknown := _policy_unknown(model)) is not None:
-        return Wait(unknown)
+    if (policy_blocker := _policy_unknown(model)) is not None:
+        return Wait(policy_blocker)
     last_failure = model.record.reseed_setback
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
@@ -182,13 +183,17 @@ def _policy_unknown(model: Model) -> Reason | None:
 
 
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
-    """Apply -reseed-policy and -reseed-timeout to voters that are neither dead nor reachable."""
+    """Decide whether a reseed has waited long enough for voters that may only be unreachable.
+
+    Such voters could serve as a second cluster.  -reseed-policy says whether that must be ruled out
+    by proof, or whether -reseed-timeout after `since` is enough.
+    """
     settings = model.settings
-    unproven = not in_force(model).proven_reseed  # the policy allows a reseed without proof
+    allow_unproven = not in_force(model).proven_reseed
     configs = configurations(model.record)
     dead = dead_names(model)
     if quorum_impossible(configs, dead, held=frozenset()):
-        return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
+        return Granted(Reason(Code.TOO_MANY_DEAD), allow_unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
     readdressed = readdressed_names(model)
     unreachable = may_still_serve(configs, dead, held=reachable)
@@ -196,10 +201,10 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     all_present = not unreachable and not _loss_unreported(model)
     if all_present and quorum_impossible(configs, dead, held=readdressed):
         names = tuple(sorted(readdressed))
-        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), unproven)
+        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), allow_unproven)
     # The reseed stops the reachable voters.  The others matter if they could be a quorum alone.
     rival_voters = () if quorum_impossible(configs, dead, held=reachable) else unreachable
-    if rival_voters and not unproven:
+    if rival_voters and not allow_unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=rival_voters))
     if in_contact := _not_declared_unreachable(model, rival_voters):
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
@@ -213,7 +218,7 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     if now < (until := since + timeout):
         return Wait(Reason(Code.RESEED_TIMEOUT, members=rival_voters, left=until - now), until)
     outage = float(round(now - writes_stopped_at(model, now)))
-    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven)
+    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), allow_unproven)
 
 
 def _loss_unreported(model: Model) -> bool:
@@ -226,14 +231,13 @@ def _loss_unreported(model: Model) -> bool:
 
 
 def _would_complete_quorum(
-    model: Model, members: Iterable[Member], possible: Iterable[Configuration]
+    model: Model, members: Iterable[Member], configs: Iterable[Configuration]
 ) -> bool:
     """Return whether some of `members` are silent, and their return would give a quorum."""
     silent = frozenset(m.name for m in model.record.members if is_silent(model, m))
     returning = frozenset(member.name for member in members) & silent
     return bool(returning) and any(
-        has_quorum(len((config - silent) | (config & returning)), len(config))
-        for config in possible
+        has_quorum(len((config - silent) | (config & returning)), len(config)) for config in configs
     )
 
 
@@ -258,9 +262,9 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
 
 def _full_disk_or_crash_blocker(model: Model) -> Reason | None:
     """Return a blocker if only full disks or etcd's crashes prevent a quorum, or None."""
-    possible, reachable = configurations(model.record), reachable_members(model)
+    configs, reachable = configurations(model.record), reachable_members(model)
     full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
-    if _would_complete_quorum(model, full, possible):
+    if _would_complete_quorum(model, full, configs):
         hosts = tuple(dict.fromkeys(member.hostname for member in full))
         return Reason(Code.DISKS_FULL, members=tuple(m.name for m in full), hosts=hosts)
     crashing = [
@@ -268,7 +272,7 @@ def _full_disk_or_crash_blocker(model: Model) -> Reason | None:
         for m in reachable
         if down_reason(model, m) is Down.CRASHING and _data_may_be_readable(model, m)
     ]
-    if _would_complete_quorum(model, (*full, *crashing), possible):
+    if _would_complete_quorum(model, (*full, *crashing), configs):
         return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
     return None
 
@@ -296,8 +300,8 @@ def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, 
 def may_stop_old_cluster(model: Model) -> Verdict:
     """Decide whether the old cluster counts as stopped, so that a seed may start.
 
-    A grant without `unproven` means that no second cluster can serve.  A failed seed counts as a
-    second cluster until it has confirmed that it is stopped.
+    The grant is marked `unproven` if unreachable members could still serve as a second cluster.
+    The seed of a failed attempt could too, until it confirms that it has stopped.
     """
     reseed = model.record.reseed
     assert reseed is not None
@@ -327,8 +331,8 @@ def may_stop_old_cluster(model: Model) -> Verdict:
 def _majority_to_restart(model: Model) -> tuple[str, ...]:
     """Return the stopped voters to restart instead of a reseed, or () if there are none.
 
-    A quorum with usable data loses no writes, so it is restarted first.  That is not repeated if
-    each of these voters has already been restarted during this outage.
+    Restarting a quorum with usable data loses no writes, so that is tried first.  It is not tried
+    again if all these voters were already restarted during this outage.
     """
     intact = frozenset(
         member.name
@@ -352,9 +356,10 @@ def _stopped(model: Model, name: str) -> bool:
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
-    """Decide whether to abandon a seed, which may already have accepted writes.
+    """Decide whether to abandon the seed, the first member of a reseeded or restored cluster.
 
-    A seed serves clients as soon as it starts, before this scheduler has verified it.
+    The seed serves clients as soon as it starts, before this scheduler has verified it.  Abandoning
+    it would lose any writes that it has accepted.
     """
     seed, record = act.seed, model.record
     if command_failure(report_of(model, seed), Seed) or (
@@ -363,24 +368,24 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
         return Granted()  # the command to start it failed, or its data is lost anyway
     restarts = model.restarts.get(seed.name)
     if seed not in reachable_members(model):
-        doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
+        may_have_writes = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
         if model.has_exited(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
-            return Granted(doubt)
+            return Granted(may_have_writes)  # restarting it on its data keeps failing
         if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
-            return Wait(doubt)  # its agent is reachable and has the data, so no timeout applies
-        return by_policy(model, doubt, act.since, now)
+            return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
+        return by_policy(model, may_have_writes, act.since, now)
     view, report = model.member_view(seed.name), copies.copy_report(model, seed)
     # The record still has the old cluster's ID, so any other ID is that of the seed's new cluster.
-    answers = [
-        answer
-        for answer in (view.latest, report)
-        if answer and answer.cluster_id != record.cluster_id
+    new_cluster_reports = [
+        reported
+        for reported in (view.latest, report)
+        if reported and reported.cluster_id != record.cluster_id
     ]
-    if any(answer.revision > _first_revision(model) for answer in answers):
+    if any(reported.revision > _first_revision(model) for reported in new_cluster_reports):
         return Wait(Reason(Code.SEED_HAS_WRITES, member=seed.name))
-    # Its executor may see it serve although this scheduler's probes do not get through.
-    unseen = view.latest is None or view.failing_since is not None
-    if unseen and any(status.healthy for status in statuses(model, seed)):
+    # If the executor's health check passes, clients may reach the seed although probes do not.
+    probes_fail = view.latest is None or view.failing_since is not None
+    if probes_fail and any(status.healthy for status in statuses(model, seed)):
         return Wait(Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name))
     return Granted()
 
@@ -409,8 +414,8 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if record.restore is not None:
         return Wait(Reason(Code.RESTORE_FAILED_BEFORE))
     if record.restores:
-        # Do not restore again soon after the last restore.  Its saved time may be from a clock that
-        # was ahead, but it cannot be later than this loss, with which the current phase began.
+        # Wait `not_again` seconds after the last restore.  A fast clock may have saved its time, so
+        # cap that time at the start of the current phase, when the cluster was lost again.
         restored_at = min(record.restores[-1].at - settings.wall_clock, model.phase_since)
         if now < (retry_at := restored_at + settings.restore.not_again):
             return Wait(Reason(Code.LOST_AGAIN), retry_at)
@@ -430,7 +435,11 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
 
 
 def may_restore_over_running(model: Model, now: float) -> Verdict:
-    """Grant a rollback if no other operation uses a member, and a new backup can undo it."""
+    """Decide whether to restore a backup over a running cluster.
+
+    No more urgent operation may be in progress.  A new backup must have been taken first, so that
+    the restore can be undone.
+    """
     if (other := operation_blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
         return Wait(other)
     if busy := budget(model, now).busy:

@@ -44,27 +44,31 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     if isinstance(log_verdict, Wait) or named_by_operator:
         return log_verdict
     backup = newer_backup(model, act.member, act.snapshot)
-    backup_revision = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
-    if isinstance(verdict := _none_newer(model, act, backup_revision), Wait):
+    newer_backup_revision = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
+    if isinstance(verdict := _none_newer(model, act, newer_backup_revision), Wait):
         return verdict
     lost = tuple(m.name for m in recently_lost(model, now) if not _known_not_newer(model, m, act))
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
     # This scheduler may lack the flags to read the backups.  If it began the reseed itself, it has
-    # already waited for them.
+    # already waited for the backups.  This check covers a scheduler that took over since.
     if not reseed.by_operator and (
         wait := wait_for_unread_backups(model, model.mesos.subscribed_at, now)
     ):
         return wait
     if backup is None:
-        doubt = _possibly_newer_copy(model, act)
+        newer_copy_reason = _possibly_newer_copy(model, act)
     else:
         revision_with_log = max(backup.revision, change_log.last_revision(model))
         code = Code.BACKUP_NEWER if revision_with_log == backup.revision else Code.BACKUP_WITH_LOG
-        doubt = Reason(code, backup=backup.name, revision=revision_with_log)
-        if backup_revision:  # the backup is known to be newer, so no timeout applies
-            return Wait(unreadable_copy(model, search=None) or doubt)
-    verdict = Granted() if doubt is None else by_policy(model, doubt, model.reseed_view.since, now)
+        newer_copy_reason = Reason(code, backup=backup.name, revision=revision_with_log)
+        if newer_backup_revision:  # the backup is known to be newer, so no timeout applies
+            return Wait(unreadable_copy(model, search=None) or newer_copy_reason)
+    verdict = (
+        Granted()
+        if newer_copy_reason is None
+        else by_policy(model, newer_copy_reason, model.reseed_view.since, now)
+    )
     if isinstance(verdict, Wait):
         return verdict
     return _wait_for_missing_data(model, now) or verdict
@@ -78,12 +82,12 @@ def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
 
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
-    """Return a blocker if a copy may be newer and the operator has not waived it, or None."""
+    """Return a blocker if a backup or another member may be newer than the seed, or None."""
     by_operator = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed_revision):
-        doubt = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
-        # The operator's request waives a target that has failed, but not one that is being read.
-        return None if by_operator and backups_unreadable(model) else doubt
+        backups_not_read = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
+        # An operator's reseed skips a target that has failed, but waits for a read in progress.
+        return None if by_operator and backups_unreadable(model) else backups_not_read
     # These members have newer raft logs, but no snapshot yet that would show their revision.
     ahead = tuple(
         other.member.name for other in _candidates_ahead(model, act) if other.snapshot is None
@@ -94,7 +98,7 @@ def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
 
 
 def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """Grant the seed if its snapshot has all that the change log can add, or adding it failed."""
+    """Grant the seed unless the change log has newer writes that can be added to its snapshot."""
     reseed = _reseed(model)
     name = act.member.name
     revision = act.snapshot.committed_revision
@@ -109,19 +113,19 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
         )
     if change_log.is_complete(model, search):
         return Granted()
-    doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
+    log_not_read = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
     # Wait without a timeout for writes that are known to exist, unless the operator named the seed.
     log_known_newer = change_log.last_revision(model) > search.continuation.last
     if log_known_newer and not reseed.member:
-        return Wait(unreadable_copy(model, search) or doubt)
-    # The log only may have more.  An operator's reseed does not wait for a target that has failed.
+        return Wait(unreadable_copy(model, search) or log_not_read)
+    # Newer writes are possible but not certain.  An operator's reseed skips a failed target.
     if search.failure and reseed.by_operator:
         return Granted()
-    return by_policy(model, doubt, model.reseed_view.since, now)
+    return by_policy(model, log_not_read, model.reseed_view.since, now)
 
 
 def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
-    """Return a blocker if a backup or the stored log is known to be newer and is unreadable."""
+    """Return a blocker if a backup or the change log is newer than the members, but unreadable."""
     if (unread := model.unread_backup) is not None:
         return Reason(
             Code.NEWER_COPY_UNREADABLE,
@@ -150,7 +154,7 @@ def _backups_unknown(model: Model, revision: int) -> bool:
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
     if not unlisted and not backups_unreadable(model):
         return False
-    # If this scheduler has followed the cluster's changes, no backup is newer than the log's end.
+    # If this scheduler kept the change log up to date, no backup is newer than the log's end.
     return not change_log.followed(model) or revision < change_log.last_revision(model)
 
 
@@ -175,7 +179,7 @@ def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> 
 
 
 def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
-    """Return the revision up to which `snapshot` has the writes of another copy from raft `term`.
+    """Return the last revision at which `snapshot` is sure to match a copy from raft `term`.
 
     A leader of a later term may have replaced the snapshot's uncommitted entries.
     """
@@ -185,7 +189,7 @@ def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
 def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
     """Grant the seed unless a reachable copy is newer than its snapshot and `backup_revision`.
 
-    `backup_revision` is that of a backup which is newer than the snapshot, or 0 if there is none.
+    `backup_revision` is 0 unless a backup is newer than the snapshot.
     """
     newer = [
         (revision, holder)
@@ -214,8 +218,8 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     search = change_log.search_for(model, act.member)
     if search is not None and search.continuation.last > act.snapshot.committed_revision:
         yield search.continuation.last, _THE_LOG
-    # A new member has nothing until the leader has sent it the data, so it can be older than the
-    # snapshot of the reseed or restore that started this cluster.
+    # A new member is empty until the leader has sent it the data.  Its data can therefore be older
+    # than the snapshot from which this cluster was reseeded or restored.
     for recovery in model.record.recoveries:
         started_this_cluster = recovery.generation == model.record.generation
         if started_this_cluster and recovery.revision > act.snapshot.revision:
@@ -229,7 +233,7 @@ def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
 
 
 def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Return whether `member` was stopped, and then reported no data that the seed lacks."""
+    """Return whether the last report of `member` proves that the seed has all of its writes."""
     report = last_report(model, member)
     if report is None or report.standing not in STOPPED or not report.commit_index:
         # Its data was not measured.  Only a seed that this reseed has discarded can be ignored.
@@ -243,24 +247,24 @@ def _known_not_newer(model: Model, member: Member, act: ChooseSeed) -> bool:
     return seed_has_its_writes or not report.position.ahead_of(act.position)
 
 
-def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
+def by_policy(model: Model, reason: Reason, since: float, now: float) -> Verdict:
     """Apply -reseed-policy to the wait for an unreadable copy that may be newer.
 
     The policy `proven` waits without a deadline.  Otherwise the wait ends -reseed-timeout after
-    `since`.  `doubt` says which copy may be newer.
+    `since`.  `reason` says which copy may be newer.
     """
     if in_force(model).proven_reseed:
-        return Wait(doubt)
+        return Wait(reason)
     until = since + reseed_timeout(model)
-    return Wait(doubt, until) if now < until else Granted(doubt)
+    return Wait(reason, until) if now < until else Granted(reason)
 
 
 def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | None:
     """Apply -reseed-policy to backups that this scheduler is not configured to read."""
-    doubt = backup_flags_blocker(model)
-    if doubt is None:
+    blocker = backup_flags_blocker(model)
+    if blocker is None:
         return None
-    verdict = by_policy(model, doubt, since, now)
+    verdict = by_policy(model, blocker, since, now)
     return verdict if isinstance(verdict, Wait) else None
 
 
