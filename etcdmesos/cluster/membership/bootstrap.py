@@ -87,7 +87,7 @@ def plan_bootstrap(context: Context) -> Context:
 
 
 def finish_bootstrap(context: Context) -> Context:
-    """Forget the bootstrap's waits and failures, now that the cluster has served."""
+    """Forget the bootstrap's waits and failures, now that the cluster has served clients."""
     return context.update(bootstrap=BootstrapView())
 
 
@@ -102,7 +102,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
         return launching and now >= model.restore_view.retry_at
-    # An earlier cluster of this name may have left backups, which forbid an empty cluster.
+    # Backups of an earlier cluster of this name that was never uninstalled forbid an empty cluster.
     if record.unended_backups:
         return False
     retrying_backup_listing = model.backups.failures and wait_for_target(model, now)
@@ -114,7 +114,7 @@ def wants_offers_for_new_cluster(model: Model, now: float) -> bool:
 def _collect_offers(context: Context) -> Context:
     """Hold offers until all members of the new cluster fit, and then launch them.
 
-    If only some fit after `gang_limit` seconds, release the offers and try again later.
+    If only some members fit after `gang_limit` seconds, decline the offers and try again later.
     """
     model = context.model
     now = context.now
@@ -146,10 +146,9 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
     """Stop requesting offers for a while, so that `plan_offers` declines all that are held.
 
     Otherwise several new clusters, each holding offers for some of its members, would wait for each
-    other forever.  Mesos offers an agent to one framework at a time, and offers everything that is
-    free to a framework that asks again.  So it is enough that they retry at different times.  Only
-    declining is not enough: the agents would be offered one by one, and be split among the clusters
-    again.
+    other forever.  Each cluster retries at a different time, and Mesos then offers it all free
+    agents at once.  If the clusters only declined, the agents would be offered one by one, and be
+    split among the clusters again.
     """
     model = context.model
     settings = context.model.settings
@@ -166,7 +165,7 @@ def _release_offers_and_back_off(context: Context, failure: tuple[Reason, ...]) 
 
 
 def _too_few_offers_reason(model: Model, capacity: int, now: float) -> Reason:
-    """Return the reason that reports that offers were enough for only `capacity` members."""
+    """Return a `Reason` that says that the offers had room for only `capacity` members."""
     size = model.record.target_size
     excluded_agents = describe_exclusions(excluded_agent_reasons(model, size, now))
     return Reason(Code.TOO_FEW_OFFERS, placed=capacity, size=size, excluded=excluded_agents)
@@ -305,7 +304,7 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
 
 
 def _exited_unobserved(model: Model, member: Member) -> bool:
-    """Return whether an earlier scheduler's task for `member` died without an executor's report.
+    """Return whether `member`, launched by an earlier scheduler, died without an executor's report.
 
     That happens in a power cut.  The member may have data even so, because etcd accepts writes a
     moment before its executor reports that it serves.
@@ -327,7 +326,7 @@ def _volume_exists(model: Model, member: Member) -> bool:
 
 
 def _treat_as_served(context: Context) -> Context:
-    """Treat the bootstrap attempt as a cluster that has served and then lost its quorum.
+    """Treat the bootstrap attempt as a cluster that has served clients and then lost its quorum.
 
     Its members are then restarted with the data that they left, and no empty cluster replaces them.
     """
@@ -374,8 +373,8 @@ def back_off_from_failed_agents(model: Model, now: float) -> Mapping[str, AgentF
 def _finish_abandoning(context: Context) -> Context:
     """Forget the abandoned attempt once its tasks are dead or unreachable, and schedule a retry.
 
-    Unreachable tasks are not waited for.  Their generation never served, they cannot join another
-    one, and they are killed when they return.
+    Unreachable tasks are not waited for.  They never served clients, cannot join the next attempt's
+    cluster, and are killed when they return.
     """
     model = context.model
     if not all_tasks_dead_or_unreachable(model):

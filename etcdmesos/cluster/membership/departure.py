@@ -63,7 +63,7 @@ def max_members(record: Record) -> int:
 
 
 def next_to_leave(model: Model, state: Assessment) -> Member | None:
-    """Return the voter to remove next, or None unless there are more than the target size."""
+    """Return the voter to remove next if the cluster has too many voters, or else None."""
     current_voters = voters(model.record)
     if len(current_voters) <= model.record.target_size:
         return None

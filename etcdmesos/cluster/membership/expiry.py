@@ -52,7 +52,7 @@ def allow_interruption(context: Context, member: Member) -> Context:
 
 
 def certificate_blocker(model: Model, now: float) -> Reason | None:
-    """Return the certificate problem for which a restart or rollout would wait forever, or None."""
+    """Return a certificate problem that would block a restart or rollout forever, or None."""
     for member in voters(model.record):
         probe_error = model.member_view(member.name).refusal
         if expired_at(model, member, now) is not None:

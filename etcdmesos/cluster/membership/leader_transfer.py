@@ -82,7 +82,7 @@ def leader_transfer_blocker(model: Model, now: float, name: str) -> Reason | Non
 
 
 def transfer_leadership(context: Context, state: Assessment, member: Member) -> Context:
-    """Ask the current leader to transfer its leadership to `member`.  No other member can."""
+    """Ask the leader to transfer its leadership to `member`.  Followers reject that request."""
     leader = next(m for m in context.model.record.members if m.id == state.leader)
     view = evolve(context.model.leader_transfer, member=member.name)
     command = MoveLeader(member=member.name, id=member.id, **leader.connection_args)

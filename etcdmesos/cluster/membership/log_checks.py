@@ -25,14 +25,14 @@ _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNK
 def plan_log_checks(context: Context) -> Context:
     """Ask the executors, before an upgrade, whether the new etcd can read their members' data.
 
-    Each is asked at intervals until it confirms.  The check for 3.7 waits until no etcd older than
-    3.6 runs, because that etcd could write old raft log entries after the check.
+    Each is asked every `check_log_again` seconds until it confirms.  For 3.7, asking waits until no
+    etcd older than 3.6 runs, because such an etcd could still write old raft log entries.
     """
     model = context.model
     configured = model
     if model.flag_settings is not None:
-        # A rollout is being undone, so `settings` are the earlier ones.  The check is about the
-        # etcd that the command line names.
+        # A rollout is being undone, so `settings` are the earlier ones.  The new etcd is the one in
+        # `flag_settings`, which come from the command line.
         configured = with_fields(model, {"settings": model.flag_settings})
     blocker = version_blocker(configured)
     if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:

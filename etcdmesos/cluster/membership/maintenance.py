@@ -88,7 +88,7 @@ def drop_inverse_offer(context: Context) -> Context:
 
 
 def plan_maintenance(context: Context) -> Context:
-    """Mark the members whose machines go down for replacement, and unmark those that may stay.
+    """Mark a member for replacement if its machine goes down soon, and unmark it if it may stay.
 
     Also accept the inverse offers of agents that no longer have a member.
     """

@@ -51,7 +51,8 @@ def next_change(model: Model, state: Assessment, now: float) -> NextChange:
         if (repair := next_repair(model, listing, state, now)) is not None:
             return repair
         if foreign := foreign_entries(model.record, listing):
-            # A learner that knows only our members could not join, and the list may be full.
+            # etcd lists members that the record lacks.  A new learner would not be told about them,
+            # and so could not join.  The list may also be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
     # A new member copies the leader's data, which may be the wrong copy if members disagree.

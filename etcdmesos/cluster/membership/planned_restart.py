@@ -51,7 +51,7 @@ def next_member_to_stop(model: Model, state: Assessment, now: float) -> Member |
 
 
 def in_restart_order(members: Iterable[Member], state: Assessment) -> list[Member]:
-    """Sort `members` in the order in which they are changed: oldest first, and the leader last."""
+    """Return `members` in restart order: oldest first, and the leader last."""
     return sorted(members, key=lambda member: (member.id == state.leader, member.number))
 
 

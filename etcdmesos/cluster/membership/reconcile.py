@@ -175,7 +175,7 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
 
 
 def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
-    """Return whether `repair` removes a voter that may still run, and whose data is not kept."""
+    """Return whether `repair` removes a failed voter that may still run, and discards its data."""
     member = repair.member
     return (
         repair.kind is ChangeKind.REMOVE
@@ -189,8 +189,8 @@ def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:
 def _list_may_be_shorter(model: Model, state: Assessment, now: float) -> bool:
     """Return whether etcd's member list may have fewer voters than the record.
 
-    That happens when the answer to a removal is lost.  etcd then still commits, although too few of
-    the record's voters serve for a quorum, and all the others are dead or silent.
+    That happens when the answer to a removal is lost.  The sign is that etcd still commits writes,
+    although so many of the record's voters are dead or silent that the rest are no quorum.
     """
     other_voters = [m for m in voters(model.record) if m.name not in state.agreeing]
     others_are_down = all(model.has_exited(m) or silent_for(model, m, now) for m in other_voters)
@@ -202,9 +202,8 @@ def _forget_unlisted_members(
 ) -> Context:
     """Remove from the record the members that etcd does not list, while no quorum seems to serve.
 
-    Such members still count towards the quorum that the scheduler expects.  This requests nothing
-    from etcd, except to complete a promotion: only one change may be in progress, so that must end
-    before a removal can start.
+    Such members still count towards the quorum that the scheduler expects.  The only request sent
+    to etcd is to complete a pending promotion, because no removal can start during another change.
     """
     if change is not None and change.kind is ChangeKind.ADD:
         newcomer = context.model.record.member(change.member)

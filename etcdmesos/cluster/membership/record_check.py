@@ -22,7 +22,7 @@ def check_record(context: Context) -> Context:
     """Request the master's state and the list of backups, which may prove the record outdated.
 
     An outdated record lists former members, which would serve old data if they were restarted.  The
-    check is made once per subscription, and only if this scheduler has not seen a quorum.
+    requests are made once per Mesos subscription, and only if this scheduler has not seen a quorum.
     """
     model = context.model
     mesos = context.model.mesos

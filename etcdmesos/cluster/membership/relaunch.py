@@ -81,7 +81,7 @@ def retry_missing_data_before_seeding(context: Context) -> Context:
 
 
 def _update_shortages(context: Context) -> Context:
-    """Store, for each member that waits for a restart, what the offers of its machine lack."""
+    """Store why each exited member cannot restart on its machine, such as a port that is taken."""
     model = context.model
     offers = [held.offer for held in model.offers.values()]
     shortages = {}
@@ -125,7 +125,8 @@ def _replace_if_too_small_to_restart(context: Context) -> Context:
 def _clear_finished_recovery(context: Context) -> Context:
     """Once a quorum serves, forget an abandoned restore and the restart history of stable members.
 
-    A member is stable if it serves, and its last restart was at least `retry_most` seconds ago.
+    A member is stable if it serves, and the longest backoff (`retry_most`) has passed since its
+    last restart.
     """
     model = context.model
     record = context.model.record
@@ -237,9 +238,9 @@ def _restart_settings(model: Model, restart: Restartable) -> Settings:
 
 
 def _options_unknown(model: Model, restart: Restartable) -> bool:
-    """Return whether the member restarts with its previous etcd, whose options were not saved.
+    """Return whether the member restarts with its previous etcd, and its old options are unknown.
 
-    Release 4a3379c did not save them.
+    Release 4a3379c of the scheduler did not save etcd's options.
     """
     return (
         restart.programs != model.settings.artifacts

@@ -20,7 +20,7 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 def release_tasks_and_volumes(
     context: Context, members: Sequence[Member], *, keep: float = 0.0
 ) -> Context:
-    """Arrange that the tasks and volumes of `members` are cleaned up after these leave the record.
+    """Schedule the cleanup of the tasks and volumes of `members`, which are leaving the record.
 
     `plan_kills` kills the tasks that belong to no member.  The volumes are destroyed after `keep`
     seconds.
@@ -54,7 +54,7 @@ def remove_from_record(context: Context, member: Member) -> Context:
     elif not planned_removal:
         context = _back_off_after_failure(context, member)
     if member.corrupt:
-        # Keep the corrupt member's data for a while, as that of a former member.
+        # Keep the corrupt member's data for a while.  Such kept data is called a leftover.
         leftovers = leftovers_after_corruption(model, member, context.now)
         context = with_leftovers(context, *leftovers).update_record(corrupt_removed=member.name)
     return (
@@ -70,7 +70,7 @@ def remove_from_record(context: Context, member: Member) -> Context:
 
 
 def _save_removed_external_member(context: Context, member: Member) -> Context:
-    """Save that an external member was removed, so that the status lists its etcd for stopping.
+    """Save that an external member was removed, so that the status asks the operator to stop it.
 
     A member without a client URL was never started, so there is nothing to stop.
     """

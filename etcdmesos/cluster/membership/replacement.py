@@ -155,8 +155,8 @@ def _learner_is_unneeded(model: Model, member: Member, now: float) -> bool:
     # An external learner is needed only while the cluster moves out of Mesos.
     if not model.record.is_moving_out or member.leaving:
         return True
-    # No other change is possible until the operator starts this external learner, which may take
-    # any length of time.
+    # Until the operator starts this external learner, no other change is possible.  That may take
+    # long, so the learner is dropped if another member must be replaced.
     urgent = reasons_to_replace(model, now) or any(
         m.leaves_individually for m in model.record.members
     )

@@ -94,7 +94,7 @@ def _may_restart(model: Model, now: float) -> bool:
         # A restart reuses the member's launch config, which the master is about to report.
         return False
     if model.phase == "reseeding":
-        return all_ended(model)  # if all members have exited, the reseed is being abandoned
+        return all_ended(model)  # once all members have exited, the reseed is being abandoned
     if model.phase == "restoring":
         return active_restore(model) is None  # true if the restore has just been reverted
     if model.phase != "recovering":
@@ -126,7 +126,7 @@ def _agent_may_have_new_id(model: Model, member: Member, now: float) -> bool:
 
 
 def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | None:
-    """Return the programs for restarting `member`, or None if none fit its data."""
+    """Return the binaries for restarting `member`, or None if no available etcd suits its data."""
     return (
         artifacts_without_quorum(model, member)
         if quorum_missing(model, now)
@@ -135,7 +135,7 @@ def _restart_artifacts(model: Model, member: Member, now: float) -> Artifacts | 
 
 
 def members_due_for_restart(model: Model, now: float) -> Iterator[Member]:
-    """Yield the members to restart whose delay after the last attempt is over."""
+    """Yield the members that need a restart and have waited out their backoff."""
     return (
         member
         for member in members_to_restart(model, now)
@@ -193,8 +193,8 @@ def next_restart(model: Model, now: float) -> Restartable | None:
 def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
     """Return why `member` cannot restart on `offer` if it is a seed whose address has changed.
 
-    The seed's new cluster lists it at the address at which it was started, so no member could join
-    it at another one.  Nor can the seed simply be dropped, as clients may have written to it.
+    The seed is the first member of a recovered cluster.  etcd still lists its old address, so no
+    member could join it.  Nor can the seed simply be dropped, as clients may have written to it.
     """
     listed_address = member.tasks[-1].new_address or member.host
     if member != seed_of(model.record) or offer.address == listed_address:

@@ -34,8 +34,8 @@ def usable_offers(model: Model, now: float) -> list[Offer]:
 def maintenance_is_near(model: Model, window: Unavailability | None, unix_time: float) -> bool:
     """Return whether the maintenance `window` has begun, or begins so soon that members must move.
 
-    The machines of all members may go down at once.  So the lead time lets all be replaced one
-    after the other, each with a full copy of the data.
+    The machines of all members may go down at once.  So "soon" allows enough time to replace the
+    members one after the other, and to copy the whole database for each.
     """
     lead_seconds = model.settings.learner_limit + copy_seconds(model) * len(model.record.members)
     return window is not None and window.start - lead_seconds <= unix_time < window.end
@@ -94,7 +94,7 @@ def excluded_agent_reasons(model: Model, count: int, now: float) -> dict[str, st
 
 
 def _staying_members(model: Model) -> tuple[Member, ...]:
-    """Return the members that count for constraints: those on Mesos that are not being replaced."""
+    """Return the members on Mesos that are not being replaced.  Only they count for constraints."""
     return tuple(
         [m for m in model.record.members if not m.leaves_individually and m.outside is None]
     )

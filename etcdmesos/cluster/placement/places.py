@@ -171,10 +171,10 @@ def _restart_metrics_ports(pool: _Pool, member: Member) -> tuple[int, ...]:
 
 
 def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...]) -> Settings:
-    """Return `settings` reduced to what a member needs to restart on its reserved `own_resources`.
+    """Return `settings` for a restart, with CPUs, memory and disk capped at `own_resources`.
 
-    It needs no new volume and no metrics port.  What is reserved for it is enough, even if new
-    members get more.
+    Those resources are reserved for the member, and are enough even if new members get more.  A
+    restart needs no new volume and no metrics port.
     """
     reserved = (
         resource_totals(with_claim_usable(own_resources, claim_of(own_resources[0])))
@@ -198,7 +198,7 @@ def count_placements(
     settings: Settings,
     placed: Sequence[Placed] = (),
 ) -> int:
-    """Return for how many of `count` new members `choose_placements` would find a placement."""
+    """Return how many of `count` new members `choose_placements` could place."""
     return len(_select_agents(_pools_by_agent(offers), count, settings, placed))
 
 
@@ -208,7 +208,7 @@ def excluded_by_constraints(
     settings: Settings,
     placed: Sequence[Placed] = (),
 ) -> dict[str, str]:
-    """Return, by agent ID, the constraint that excludes an agent that has room for a member.
+    """Find the agents that have room but violate a constraint.  Map each ID to that constraint.
 
     The result is empty if all `count` new members can be placed.
     """
@@ -246,7 +246,7 @@ def describe_shortages(offers: Iterable[Offer], settings: Settings) -> str:
 
 
 def shortages_by_agent(offers: Iterable[Offer], settings: Settings) -> dict[str, str]:
-    """Return, by agent ID, a text that says what the agent lacks for a member, if anything."""
+    """Map the ID of each agent without room for a member to what it lacks, such as "cpus < 1"."""
     missing = {}
     for agent, pool in _pools_by_agent(offers).items():
         if _capacity(pool.resources, settings):

@@ -62,8 +62,7 @@ def select(
 ) -> tuple[Candidate, ...]:
     """Return an agent for each of `count` new members, or fewer if not all can be placed.
 
-    The result is in an order in which the constraints admit the agents, beside the members that are
-    already `placed`.
+    Each agent satisfies the constraints, given the `placed` members and the agents before it.
 
     For each member, agents are preferred in this order: not avoided, not going down for
     maintenance, in the zone with the fewest members, with the fewest members themselves, without
@@ -194,11 +193,11 @@ def _agent_kinds(
     constraints: Sequence[Constraint],
     used_values: Sequence[Sequence[str | None]],
 ) -> dict[str, ConstraintValues]:
-    """Return each agent's kind: its constraint values, with None for those that limit nothing.
+    """Return each agent's kind, which is the tuple of its values for the constraints' fields.
 
-    For example, a hostname that must be unique limits nothing if only one member fits on that host.
-    Without this, every agent would be of its own kind, and the search would try all of them in
-    every order.
+    A value that limits nothing is replaced by None.  An example is a hostname that must be unique,
+    if only one member fits on that host anyway.  Otherwise every agent would be of its own kind,
+    and the search would try all agents in every order.
     """
     limiting_values = []
     for index, constraint in enumerate(constraints):
@@ -218,7 +217,7 @@ def _agent_kinds(
 def _never_limits(
     constraint: Constraint, value: str | None, room: int, used_values: Sequence[str | None]
 ) -> bool:
-    """Return whether `constraint` admits all the `room` members that fit on agents with `value`."""
+    """Return whether `constraint` allows filling the agents with `value`, with `room` members."""
     if constraint.operator in (Operator.UNIQUE, Operator.MAX_PER):
         return room <= constraint.number - used_values.count(value)
     return constraint.operator in (Operator.LIKE, Operator.UNLIKE)
@@ -242,7 +241,7 @@ def _max_placeable(
 
 
 def _room_by_value(candidates: Sequence[Candidate], index: int) -> Counter[str | None]:
-    """Return how many members fit on the agents with each value of the constraint at `index`."""
+    """Sum the agents' room by their value for the constraint at `index`, for example by rack."""
     room: Counter[str | None] = Counter()
     for candidate in candidates:
         room[candidate.values[index]] += candidate.room

@@ -93,7 +93,7 @@ def _rollback_history_entry(
         by_operator=reseed.by_operator,
         member=seed.name,
         past=_former_data_locations(model, seed),
-        before=reseed.before,
+        before=reseed.before,  # the name of the undo backup
         details=reseed.details,
     )
 

@@ -232,7 +232,7 @@ def record_operator_request(context: Context) -> Context:
 
 
 def rule_out_unconfirmed(context: Context) -> Context:
-    """Rule out the members whose etcd may still vote.  `stages.py` then kills their tasks."""
+    """Disqualify as the seed each member whose etcd may still vote.  `stages.py` then kills it."""
     reseed = _current_reseed(context)
     names = event_of(context, HoldUnconfirmed).members
     return context.update_reseed(
@@ -252,7 +252,7 @@ def rule_out_candidate(context: Context) -> Context:
 
 
 def choose_member_to_copy(context: Context) -> Context:
-    """Record which member must copy its data or fetch the backup."""
+    """Record which member must get a snapshot for the seed, from its own data or from a backup."""
     needed = event_of(context, CopyNeeded)
     return context.update_reseed(seed=needed.member, proven=needed.proven)
 
@@ -260,7 +260,8 @@ def choose_member_to_copy(context: Context) -> Context:
 def record_undo(context: Context) -> Context:
     """Save the name of the backup that undoes the rollback, and a warning if it may lack writes.
 
-    The member that provided it need not be the seed, so the choice of member is cleared.
+    `seed` has named the member whose data was backed up.  It is cleared, because another member may
+    become the seed.
     """
     saved = event_of(context, UndoSaved)
     details = _current_reseed(context).details
@@ -274,7 +275,7 @@ def choose_backup(context: Context) -> Context:
     """Have the seed restore the backup instead of its own data."""
     point = event_of(context, BackupPreferred).point
     best = candidates(context.model)[0]
-    # The best member's own revision shows how much the change log recovered.  0 means nothing.
+    # The best member's own revision shows how much the change log recovered.  0 means no log.
     uses_change_log = point.moment is not None
     survivor_revision = best.own_revision if uses_change_log else 0
     return context.update_reseed(point=point, survivor_revision=survivor_revision)
@@ -346,7 +347,7 @@ def _record_change_log_result(context: Context, best: Candidate) -> Context:
 
 
 def _revision_before_extension(model: Model, best: Candidate) -> int:
-    """Return the revision after which the change log extended the snapshot, or 0 if it did not."""
+    """Return the snapshot's revision before the change log was added, or 0 if nothing was added."""
     report = report_of(model, best.member)
     original, extended = (report.snapshot, report.extended) if report else (None, None)
     if original is None or extended is None or extended.revision == original.revision:
@@ -422,7 +423,7 @@ def remember_restarts(context: Context) -> Context:
 def _mark_restarted(context: Context, names: Iterable[str]) -> Context:
     """Remember that these members' etcd was restarted during the current loss of quorum.
 
-    Each entry holds the seconds that the member may need to load its data.  Existing ones are kept.
+    Each name maps to the seconds that the member may need to load its data.  Old entries are kept.
     """
     load_seconds = dict.fromkeys(names, copy_seconds(context.model))
     return context.update(restarted_intact={**load_seconds, **context.model.restarted_intact})

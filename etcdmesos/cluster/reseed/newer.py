@@ -40,7 +40,10 @@ def _in_stage(model: Model, stage: ReseedStage) -> bool:
 
 
 def _best_candidate(model: Model) -> Candidate | None:
-    """Return the best candidate if all members are held and it has a snapshot, or else None."""
+    """Return the best candidate for the seed, or None until etcd is stopped on all members.
+
+    The result is also None if that candidate has no snapshot.
+    """
     if not _in_stage(model, ReseedStage.HOLDING) or not_held(model):
         return None
     best = next(iter(candidates(model)), None)
@@ -48,7 +51,7 @@ def _best_candidate(model: Model) -> Candidate | None:
 
 
 def is_reading_newer_copy(model: Model) -> bool:
-    """Return whether a backup or change log that is newer than the members' data is being read.
+    """Return whether the scheduler is reading a backup or change log newer than the members' data.
 
     A repeated read after a failure does not count.
     """
@@ -59,7 +62,7 @@ def is_reading_newer_copy(model: Model) -> bool:
 
 
 def retry_failed_reads(context: Context) -> Context:
-    """Between attempts, check whether an unreadable backup or change log can be read again."""
+    """Between reseed attempts, try again to read a backup or change log that was unreadable."""
     model = context.model
     search = change_log.failed_search(context.model)
     if model.unread_backup is not None:
@@ -71,7 +74,7 @@ def retry_failed_reads(context: Context) -> Context:
 
 
 def search_change_log(context: Context) -> Context:
-    """Search the change log for revisions that the best candidate lacks.
+    """Search the change log for revisions that the best candidate for the seed lacks.
 
     The scheduler's memory is searched first, and the backup target only if it may have more.
     """
@@ -101,7 +104,7 @@ def _search_backup_target(context: Context, after: int) -> Context:
 
 
 def handle_changes_found(context: Context) -> Context:
-    """Remember how far the change log extends the best candidate.
+    """Remember which revisions the change log can add to the best seed candidate's snapshot.
 
     A result that arrives while a snapshot is being extended is dropped.  The search is repeated
     afterwards.
@@ -163,8 +166,8 @@ def handle_changes_published(context: Context) -> Context:
 def _backup_newer_than_survivors(model: Model) -> Manifest | None:
     """Return a backup that is newer than the best candidate's snapshot, or None.
 
-    The result is also None until the change log in memory has been searched, because that may make
-    the backup unnecessary.
+    The result is also None until the change log in memory has been searched.  That log may have the
+    same revisions, and make the backup unnecessary.
     """
     best = _best_candidate(model)
     if best is None or best.snapshot is None:
@@ -175,7 +178,7 @@ def _backup_newer_than_survivors(model: Model) -> Manifest | None:
 
 
 def _source_for(model: Model, backup: Manifest) -> Source:
-    """Return the source that restores `backup`, plus all of its change log if that is usable."""
+    """Return a `Source` for `backup`.  It includes the whole change log if the log is usable."""
     assert model.record.reseed is not None
     log_enabled = model.settings.change_log_interval
     log_usable = change_log.NOT_RESTORED not in model.record.reseed.failures
@@ -183,7 +186,7 @@ def _source_for(model: Model, backup: Manifest) -> Source:
 
 
 def check_newer_backup(context: Context) -> Context:
-    """Request a check of the backup that is newer than every survivor, if there is one."""
+    """If a backup is newer than every surviving member's data, have it read and verified."""
     backup = _backup_newer_than_survivors(context.model)
     return (
         context
@@ -211,7 +214,7 @@ def _request_backup_check(context: Context, source: Source) -> Context:
 
 
 def awaits_check_of(model: Model, source: Source) -> bool:
-    """Return whether the reseed in progress is waiting for the check of `source`."""
+    """Return whether the reseed in progress is waiting for the backup `source` to be verified."""
     backup = _backup_newer_than_survivors(model)
     return backup is not None and source == _source_for(model, backup)
 
@@ -242,13 +245,16 @@ def handle_newer_backup_unreadable(context: Context, source: Source, reason: str
 
 
 def handle_newer_backup_checked(context: Context, event: e.BackupChecked) -> Context:
-    """Choose the verified backup for the seed, unless its change log stops too early to help."""
+    """Start the new cluster from the verified backup, instead of from a surviving member's data.
+
+    A backup that was extended from the change log is rejected if it ends at too old a revision.
+    """
     best = _best_candidate(context.model)
     point = event.point
     assert best is not None
     assert best.snapshot is not None
-    # To help, it must be newer than the member's own data, and no older than the member's snapshot
-    # with what the change log has already added to that.
+    # Say the best member's data ends at revision 100, and the change log has extended its snapshot
+    # to 120.  Then the backup must reach 120.  Without that extension, it must reach 101.
     min_useful_revision = max(best.snapshot.committed_revision, best.own_revision + 1)
     uses_change_log = event.source.at is not None
     if uses_change_log and point.revision < min_useful_revision:
@@ -269,10 +275,10 @@ def handle_newer_backup_damaged(context: Context, event: e.BackupDamaged) -> Con
 
 
 def drop_unpublishable_backup(context: Context) -> Context:
-    """Drop a backup that was extended from the change log, after publishing it has failed.
+    """Drop the seed's backup if it includes the change log, after publishing it has failed.
 
-    Its last revisions may have been only in the previous scheduler's memory.  After a failover, the
-    same snapshot then cannot be built again.
+    The log's last revisions may have been only in the previous scheduler's memory.  After a
+    failover, the same snapshot then cannot be built again.
     """
     reseed = context.model.record.reseed
     # `survivor_revision` is set only if the change log was applied.

@@ -90,7 +90,7 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
             return orders.MeasureCopy(**fields)
         return fetch_backup_command(model, member, reseed.backup_to_fetch, copy_timeout(model))
     if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
-        # Until the download URL exists, repeat the hold, which makes the executor report.
+        # Until the download URL exists, repeat the command to stop etcd, which triggers a report.
         return _extend_snapshot_command(model, member) or gate.hold_command(model, member, now)
     if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
         if reseed.chosen is None or seed_started(model, member):
@@ -118,7 +118,7 @@ def fetch_backup_command(
 
 
 def _extend_snapshot_command(model: Model, member: Member) -> orders.ExtendSnapshot | None:
-    """Return the command to apply the change log, or None until that has a download URL."""
+    """Return the command to apply the change log, or None until the log has a download URL."""
     search = change_log.search_for(model, member)
     if search is None or not model.restore_view.url:
         return None

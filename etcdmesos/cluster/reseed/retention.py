@@ -17,7 +17,7 @@ from etcdmesos.protocol.orders import ExecutorState
 
 
 def plan_reseed_cleanup(context: Context) -> Context:
-    """Periodically ask the executors which files of reseeds they keep, or to delete old ones."""
+    """Periodically ask the executors to list the files that reseeds left, or to delete old ones."""
     model = context.model
     recovering = model.record.reseed is not None or model.quorum_watch is not None
     if not _reseed_was_attempted(model.record) or recovering:
@@ -47,7 +47,7 @@ def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | 
         command = gate.discard_command(model, DeleteSetAside(member, before=oldest_generation), now)
     if command is None and (report is None or report.standing is ExecutorState.SEEDED):
         # With generation 0 nothing is deleted, but the executor reports its files.  The command
-        # also tells a seed that it has become the cluster.  Until then, the seed keeps all that it
-        # needs to undo the seeding.
+        # also tells a seed that the reseed has succeeded.  Until then, the seed keeps the files for
+        # returning to its old data.
         command = gate.discard_command(model, DeleteSetAside(member, before=0), now)
     return None if command is None else executor_message(member, command)

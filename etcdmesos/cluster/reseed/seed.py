@@ -56,7 +56,7 @@ def check_seed(
 
 
 def _failure_reason(model: Model, seed: Member, expired_timeout: float | None) -> str:
-    """Return why the seed has failed, as text that follows its name, or "" if it has not.
+    """Return why the seed has failed, or "".  The text completes "etcd-1 ...".
 
     `expired_timeout` is the seed's timeout in seconds if that has passed, and otherwise None.
     """
@@ -114,7 +114,7 @@ def _new_cluster_health(model: Model, seed: Member) -> MemberHealth | None:
 
 
 def plan_verification(context: Context, seed: Member) -> Context:
-    """Ask the seed for its member list, and to commit a write, as soon as it leads."""
+    """Once the seed leads its new cluster, request its member list and a test write."""
     health = _new_cluster_health(context.model, seed)
     if health is None or health.leader != health.member_id:
         return context

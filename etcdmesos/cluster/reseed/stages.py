@@ -150,7 +150,7 @@ def _verify_started_seed(context: Context) -> Context:
 
 
 def _finish_if_released(context: Context) -> Context:
-    """Remove an abandoned attempt from the record once all members are released."""
+    """Remove an abandoned reseed from the record once all members may run etcd again."""
     reseed = context.model.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.RELEASING or not_released(context.model):
         return context
@@ -173,8 +173,8 @@ def _next_decision(context: Context, reseed: Reseed) -> Decision | NotYet:
         # A rollback (`cluster_was_serving`) starts with a quorum, so a quorum does not end it.
         if not reseed.cluster_was_serving and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
-        # A returning majority ends an automatic reseed.  It ends one that the operator requested
-        # only if lost data has turned up since, because the operator could not know about that.
+        # A returning majority ends an automatic reseed.  A reseed that the operator requested ends
+        # only if lost data has also turned up, because the operator could not know of that data.
         data_returned = model.member_returned_at >= model.reseed_view.since
         if (data_returned or not reseed.by_operator) and _majority_returned(model):
             return d.QuorumReturned(why="enough members have returned to form a quorum")
@@ -197,7 +197,7 @@ def _stage_deadline(model: Model, timeout: float) -> float:
 
 
 def _confirmation_timeout(model: Model) -> float:
-    """Return how many seconds an executor may take to confirm a command, such as a hold."""
+    """Return how many seconds an executor may take to confirm a command, such as to stop etcd."""
     return model.settings.grace + model.settings.hold_patience
 
 
@@ -210,7 +210,7 @@ def _decide_in_measuring(context: Context, _: Reseed) -> Decision | NotYet:
 
 
 def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
-    """Wait until all reachable members are held and a seed may start, or abandon the attempt."""
+    """Wait until etcd is stopped on all reachable members and a seed may start, or give up."""
     model = context.model
     timeout = _confirmation_timeout(context.model)
     reachable = reachable_members(model)
@@ -248,7 +248,7 @@ def _decide_in_holding(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
-    """Return the next step towards a seed, or what to wait for, once all members are held.
+    """Return the next step towards a seed, or what to wait for, once all members have stopped etcd.
 
     The best candidate becomes the seed.  Before that, its data is copied if it has no snapshot, and
     its snapshot is extended if the change log has newer revisions.
@@ -281,7 +281,7 @@ def decide_once_held(model: Model, reseed: Reseed, now: float) -> Decision | Wai
 
 
 def _no_candidate_reason(reseed: Reseed) -> str:
-    """Return the text that explains why each candidate was ruled out."""
+    """Return why no member can be the seed, as in "no candidate was left (etcd-1 exited ...)"."""
     failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
     return f"no candidate was left ({failures or 'no member could be stopped'})"
 
@@ -316,9 +316,9 @@ def _decide_in_copying(context: Context, reseed: Reseed) -> Decision | NotYet:
 def _was_last_chance_for_change_log(model: Model, reseed: Reseed, member: Member) -> bool:
     """Return whether the fetch by `member` was the last way to recover the change log's writes.
 
-    If adding them to a member's snapshot fails, they are applied to a backup, which a candidate
-    fetches.  If the only candidate fails at that too, the backup is dropped instead of the member,
-    so that the operator can still accept the member's own snapshot.
+    The log is first added to a member's snapshot.  If that fails, the log is added to a backup, and
+    a member fetches the result.  If the only candidate's fetch fails too, the caller rules out the
+    backup and keeps the member.  The operator can then still accept the member's own snapshot.
     """
     backup_uses_change_log = bool(reseed.survivor_revision)
     replaces_extension = change_log.NOT_EXTENDED in reseed.failures and backup_uses_change_log
@@ -382,9 +382,9 @@ def _decide_in_seeding(context: Context, _: Reseed) -> Decision | NotYet:
 
 
 def _decide_in_releasing(context: Context, _: Reseed) -> Decision | NotYet:
-    """Finish once every member is released or has timed out.
+    """Finish once every member has confirmed that its etcd may run again, or has timed out.
 
-    A member that never confirms its release is later replaced as usual.
+    A member that never confirms is later replaced as usual.
     """
     model = context.model
     timeout = _confirmation_timeout(context.model)

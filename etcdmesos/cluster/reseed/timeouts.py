@@ -9,7 +9,7 @@ from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
 
 def measure_timeout(model: Model) -> float:
-    """Return how many seconds the survivors may take to save a snapshot."""
+    """Return how many seconds the surviving members may take to save a snapshot."""
     return model.settings.measure_limit + _extra_seconds_for_size(model)
 
 
@@ -19,7 +19,7 @@ def copy_timeout(model: Model) -> float:
 
 
 def seed_timeout(model: Model) -> float:
-    """Return how many seconds a seed may take from the command until it serves."""
+    """Return how many seconds a seed may take to restore its snapshot and start serving."""
     return model.settings.seed_limit + _extra_seconds_for_size(model)
 
 

@@ -124,13 +124,13 @@ def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:
     if not some_member_was_skipped and readable == held:
         return True  # `source` was the best when it was chosen, even if others have been lost since
     # A quorum stored each acknowledged write.  So `source` has them all if every quorum includes a
-    # member whose log is not ahead of it.
+    # member whose log is no newer than the log of `source`.
     not_ahead = (other for other in readable if not other.position.ahead_of(source.position))
     return _overlaps_every_quorum(model, not_ahead)
 
 
 def _missing_writes_warning(model: Model, backup: str) -> str:
-    """Return the warning that the undo backup `backup` may lack the last writes."""
+    """Return the warning that `backup`, which can undo a rollback, may lack the last writes."""
     manifest = copies.installation(model).by_name.get(backup)
     writes = f"writes after revision {manifest.revision}" if manifest else "the last writes"
     return f"the undo may lack {writes}, because the newest data was corrupt or could not be copied"
@@ -139,8 +139,8 @@ def _missing_writes_warning(model: Model, backup: str) -> str:
 def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) -> str:
     """Return the name of a backup that has all writes in `snapshot`, or "" if there is none yet.
 
-    That is the earlier undo backup if its change log reaches far enough for a restore with
-    `-at=end`.  Otherwise it is the upload of `snapshot` itself.
+    The backup taken before the rollback (`reseed.before`) will do if its change log reaches the
+    snapshot's revision.  It is then restored with `-at=end`.  Otherwise `snapshot` is uploaded.
     """
     backups = copies.installation(model).by_name
     undo_backup = backups.get(reseed.before)

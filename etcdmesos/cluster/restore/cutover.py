@@ -72,10 +72,10 @@ def _history_entry(context: Context, restore: Restore, seed: Member) -> Complete
 
 
 def _former_cluster_state(model: Model, point: RestorePoint) -> str:
-    """Return whether the backup's cluster was CLOSED to writes, or NOT_CLOSED and may have more.
+    """Return CLOSED if the backed-up cluster was read-only at `point`, so that no write is missing.
 
-    The result is "" if that cluster was this scheduler's own, or if it is not known to be closed
-    and the change log is off.
+    NOT_CLOSED means that it may have later writes, and becomes "" if the change log is off.  The
+    result is always "" if the restore replaces this scheduler's own cluster.
     """
     replaces_own_cluster = model.record.served
     if replaces_own_cluster:

@@ -167,7 +167,7 @@ def record_restore(context: Context) -> Context:
 
 
 def _members_with_task_exits(model: Model) -> tuple[Member, ...]:
-    """Return the record's members, with the final state of each task that is known to be dead.
+    """Return the record's members, with the final states of their dead tasks filled in.
 
     Some of these states may not have been saved yet, and Mesos is not asked about these tasks once
     the restore has begun.
@@ -271,7 +271,7 @@ def schedule_retry(context: Context) -> Context:
 def abandon_restore(context: Context) -> Context:
     """Return to the state before the restore, but keep the failed restore in the record.
 
-    That shows the operator why it failed, and prevents the bootstrap of an empty cluster.
+    The entry shows the operator why it failed, and prevents the bootstrap of an empty cluster.
     """
     failed = evolve(
         _current_restore(context), failure=event_of(context, Failure).why, point=None, bump=0

@@ -36,7 +36,7 @@ def _restore_in_stage(context: Context, stage: RestoreStage) -> Restore | None:
 
 
 def _rollback_awaits_check(context: Context, source: Source) -> bool:
-    """Return whether a requested rollback is waiting for the check of `source`."""
+    """Return whether a requested rollback is waiting for the backup `source` to be verified."""
     request = context.model.pending_rollback()
     return request is not None and request.point is None and request.source == source
 
@@ -73,7 +73,7 @@ def handle_snapshot_published(context: Context) -> Context:
     """Remember the snapshot's download URL, or revoke it if no member needs that snapshot now.
 
     If the source is a data directory, each publication makes a new snapshot with another hash.  The
-    record's description of the snapshot is then updated, as the member verifies its download by it.
+    record must get the new hash, because the member verifies its download against the record.
     """
     event = event_of(context, e.SnapshotPublished)
     point = _point_to_fetch(context)
@@ -108,8 +108,8 @@ def handle_restore_command_failure(context: Context, command: c.Command) -> Cont
     if isinstance(command, c.CheckBackup) and _rollback_awaits_check(context, command.source):
         return rollback.abandon_rollback(context, f"the backup could not be checked: {reason}")
     if isinstance(command, c.CheckBackup) and restore and restore.source == command.source:
-        # An operator waits for an answer, so report a missing key or backup at once instead of
-        # retrying.  The backup is not marked as damaged, so no older one is tried.
+        # An operator waits for an answer, so report a missing decryption key or backup at once,
+        # without retries.  The backup is not marked as damaged, so no older one is tried.
         if restore.by_operator and issubclass(error_type, NoKey):
             return decide(RESTORE, context, d.BackupMissing(why=reason))
         if restore.by_operator and issubclass(error_type, MissingBackup):

@@ -48,7 +48,7 @@ def send_executor_command(
 def _command_for(
     context: Context, member: Member, restore: Restore, deadline: float
 ) -> Order | None:
-    """Return the command to fetch the backup or to restore it, or None if it must wait."""
+    """Return the command to fetch the backup or to restore it, or None if none may be sent yet."""
     model = context.model
     point = restore.point
     assert point is not None

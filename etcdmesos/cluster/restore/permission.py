@@ -64,7 +64,7 @@ def parse_backup_source(model: Model, text: str) -> Source:
 
 
 def required_origin(model: Model, source: Source) -> str:
-    """Return the framework that the newest backup must come from, or "" if any will do.
+    """Return the framework that must have taken the backup, or "" if any framework will do.
 
     A lost cluster must use its own backups, because other clusters of the same name may share the
     backup target.  A new cluster may use any.
@@ -75,7 +75,7 @@ def required_origin(model: Model, source: Source) -> str:
 
 
 def expected_backup(model: Model, source: Source) -> str:
-    """Return the name of the newest backup known to exist if `source` is `latest`, or else "".
+    """If `source` is `latest`, return the name of the newest backup known to exist, or else "".
 
     The lookup fails if the target lacks that backup.  Otherwise an incomplete listing could make an
     older backup pass for the latest.
@@ -86,9 +86,9 @@ def expected_backup(model: Model, source: Source) -> str:
 def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
     """Return the backup that `source` names, according to the last listing of the backup target.
 
-    The result is None if the backup is stored elsewhere.  It is also None if several frameworks of
-    this name have left backups, as only their change logs show which is the newest.  `living` means
-    a restore over a running cluster.  Raises NoSuchBackup and DamagedBackup.
+    The result is None if the backup is stored elsewhere.  It is also None for `latest` if several
+    frameworks of this name qualify: only their change logs show which has the newest data.
+    `living` means a restore over a running cluster.  Raises NoSuchBackup and DamagedBackup.
     """
     if source.path or source.folder:
         return None
@@ -132,12 +132,12 @@ def source_blocker(model: Model, source: Source) -> Reason | None:
 def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
     """Return why the point in time that `source` asks for cannot be restored.
 
-    The result is None if it can be, or if only the backup target can tell.
+    The result is None if it can be restored, or if that is unknown until the backups are read.
     """
     moment = source.at
     log_reader = model.follower
-    windows = restorable_windows(model)
-    if moment is None or not source.own or not windows or unlisted_logs(model):
+    periods = restorable_windows(model)
+    if moment is None or not source.own or not periods or unlisted_logs(model):
         return None
     catalogue = model.backups.catalogue
     origin = origin_of(model.record.framework_id)
@@ -155,16 +155,16 @@ def moment_blocker(model: Model, source: Source, now: float) -> Reason | None:
             [*known, *(backup.revision for backup in backups(model))]
         )
     else:
-        # If a segment is missing between two runs, the restore adapter reports it.
-        ends = [windows[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
+        # A run is an unbroken series of log segments.  The restore adapter reports gaps later.
+        ends = [periods[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
         end = max(ends)
         if cluster_responds:
             end = max(end, model.unix_time(now)) + _CLOCK_SKEW_SECONDS
         wants_end_of_log = not moment.time
-        possible = wants_end_of_log or min(w.since for w in windows) <= moment.time <= end
+        possible = wants_end_of_log or min(w.since for w in periods) <= moment.time <= end
     if possible:
         return None
-    return refusal(f"{moment} cannot be restored: {describe_windows(windows)}")
+    return refusal(f"{moment} cannot be restored: {describe_windows(periods)}")
 
 
 _CLOCK_SKEW_SECONDS = 5.0

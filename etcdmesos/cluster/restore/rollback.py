@@ -78,8 +78,8 @@ def plan_rollback(context: Context) -> Context:
         undo_backup = model.backups.last.name
         return stop_members(context, request.point, undo_backup)
     if blocker.code is not Code.BACKING_UP_FIRST:
-        # This blocker may last long.  Take a new undo backup afterwards, because that should have
-        # all writes until the members are stopped.
+        # This blocker may last long, and clients keep writing.  So take a new undo backup once the
+        # blocker is gone.
         return context.update(rollback=evolve(request, undo_requested_at=None))
     if request.undo_requested_at is None:
         return _request_undo_backup(context, request)
@@ -148,7 +148,7 @@ def stop_members(context: Context, point: RestorePoint, undo_backup: str) -> Con
 
 
 def handle_rollback_backup_checked(context: Context, point: RestorePoint) -> Context:
-    """Accept the verified backup, or abandon the rollback if the members cannot run it."""
+    """Accept the verified backup, or abandon the rollback if the members cannot restore it."""
     request = context.model.pending_rollback()
     assert request is not None
     model = context.model
@@ -162,8 +162,8 @@ def handle_rollback_backup_checked(context: Context, point: RestorePoint) -> Con
 def _current_members_blocker(model: Model, point: RestorePoint) -> str:
     """Return why a current member cannot restore the backup, or "" if all of them can.
 
-    In a rollback the members keep their quota and their etcd version.  They may therefore be unable
-    to run a backup that new members could.
+    In a rollback the members keep their quota and their etcd version.  So a backup that suits the
+    current flags may still be too large or too new for them.
     """
     for member in model.record.members:
         # Check the backup as if the flags had this member's version and quota.

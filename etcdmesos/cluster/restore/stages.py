@@ -82,8 +82,8 @@ _STAGES_BEFORE_LAUNCH = (RestoreStage.CHOOSING, RestoreStage.LAUNCHING)
 def _data_returned(context: Context) -> bool:
     """Return whether an automatic restore must stop because a lost member's data may be back.
 
-    That is so if an unknown task is running, or if a lost member can be restarted on its data for
-    the first time.  Such data may be newer than any backup.  A restore that the operator requested
+    The signs are an unknown running task, or a lost member whose restart is possible and has not
+    been tried.  Such data may be newer than any backup.  A restore that the operator requested
     continues, and so does one that has launched its member.
     """
     model = context.model
@@ -121,9 +121,9 @@ def _update_stage_timer(context: Context) -> Context:
 
 
 def _decide_in_choosing(context: Context, _: Restore) -> Decision | NotYet:
-    """Wait for the backup's check, or for the time to retry it.
+    """Wait until the backup has been verified, or until it is time to retry the verification.
 
-    This never returns a decision: `backup_choice.py` makes that when the result arrives.
+    This always returns NotYet.  `backup_choice.py` decides when the result arrives.
     """
     busy = backup_command_in_progress(context.model)
     retry_at = context.model.restore_view.retry_at
@@ -262,7 +262,7 @@ def _send_stage_commands(context: Context, restore: Restore) -> Context:
 
 
 def _remember_earlier_volumes(context: Context) -> Context:
-    """Remember the members from before the record was lost whose volumes are being offered.
+    """If offers contain volumes from before the record was lost, remember their members' names.
 
     The record could be rebuilt from those volumes, as an alternative to the restore.
     """

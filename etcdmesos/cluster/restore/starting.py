@@ -61,9 +61,9 @@ def restore_if_lost(context: Context) -> Context:
 
 
 def _resume_deferred(context: Context, restore: Restore) -> Context:
-    """Begin a restore that was deferred for another search for the lost members' data.
+    """Resume a restore that was postponed to search once more for the lost members' data.
 
-    If their volumes left it no room, destroy those on which the search again found nothing.
+    If the restore needs the disk space of their volumes, destroy the volumes that proved empty.
     """
     context = begin_restore(
         context, restore.source, restore.why, older=restore.older, by_operator=restore.by_operator

@@ -56,7 +56,7 @@ def _backups_around_moment(model: Model, source: Source) -> list[Manifest]:
 
 
 def _users_in(model: Model, backup: Manifest) -> Users:
-    """Return the users in `backup`, without their auth revision if it is from another cluster.
+    """Return the users in `backup`.  Their auth revision is 0 if another cluster took the backup.
 
     In a cluster from before a restore, the same auth revision may stand for other users.
     """

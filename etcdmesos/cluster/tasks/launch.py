@@ -125,7 +125,7 @@ def with_task(
 
 
 def _volume_role_entry(place: Placement) -> dict[str, str]:
-    """Return the launch config entry with the role for which the volume is or will be reserved."""
+    """Return the launch config entry that names the volume's Mesos role, or {} without a volume."""
     if place.volume is None:
         return {}
     tags = place.volume.tags
@@ -169,7 +169,7 @@ def server_task(
     # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
     seed = seed_of(record)
     only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
-    # With this, the executor does not start etcd until it is told to restore a snapshot.
+    # If this is true, the executor does not start etcd until it is told to restore a snapshot.
     waits_for_restore = only_holds_data if own_data else record.restore is not None
     member = evolve(member, host=member.address)
     spec = MemberSpec(

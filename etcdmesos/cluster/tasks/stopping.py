@@ -19,8 +19,8 @@ from etcdmesos.cluster.state.record import Member, Step
 def plan_kills(context: Context) -> Context:
     """Kill the tasks that are no longer needed, and repeat each kill until the task has exited.
 
-    These are the tasks that the record does not list (strays), and those of members that are being
-    removed, whose etcd keeps failing, or that were launched only to read their data.
+    A task that the record does not list (a stray) is killed.  A member's task is killed if the
+    member is being removed, its etcd keeps failing, or the task only had to read its data.
     """
     model = context.model
     if not model.mesos.subscribed:
