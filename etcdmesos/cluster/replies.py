@@ -56,9 +56,9 @@ def member_blocker(model: Model, name: str) -> Reason | None:
 
 
 def phase_blocker(phase: str, request: type[OperatorAsked], *conditions: str) -> Reason | None:
-    """Return why the chart refuses `request` in `phase`, or None.
+    """Return why the state chart refuses `request` in `phase`, or None.
 
-    `conditions` names the conditions of the chart that are true for this request.
+    `conditions` names the chart's guards that hold for this request, such as "rollback_requested".
     """
     why = _chart_refusals(frozenset(conditions)).get((phase, event_name(request)))
     return refusal(f"not now: the phase is {phase}, and {why}") if why else None
@@ -66,7 +66,7 @@ def phase_blocker(phase: str, request: type[OperatorAsked], *conditions: str) ->
 
 @cache
 def _chart_refusals(true_conditions: frozenset[str]) -> Mapping[tuple[str, str], str]:
-    """Map each state and trigger to the reason why the chart refuses it, or to "" if it does not.
+    """Map each (phase, request name) to the chart's reason for refusing, or to "" if allowed.
 
     As in the chart itself, the first transition whose conditions are true counts.
     """

@@ -18,7 +18,10 @@ from etcdmesos.statemachine.context import event_of
 
 
 def handle_acknowledge(context: Context) -> Context:
-    """Clear only the named finding, so that an operator cannot turn encryption off by accident."""
+    """Clear the warning that the operator names: lost writes, or weaker backup or reseed flags.
+
+    They are cleared separately, because accepting weaker flags can turn backup encryption off.
+    """
     if blocker := request_blocker(context.model):
         return refused(context, blocker)
     match event_of(context, AcknowledgeAsked).finding:
@@ -46,25 +49,34 @@ def _accept_data_loss(context: Context) -> Context:
 
 
 def _accept_protections(context: Context) -> Context:
-    """Give up the cluster's protections that this scheduler's flags do not provide."""
+    """Accept this scheduler's backup and reseed flags, although earlier ones were safer.
+
+    The safer values, such as an extra encryption key, stay in force until the operator does this.
+    """
     model = context.model
     if not (flags := missing_flags(model)):
         return accepted(context, "this scheduler has all of the cluster's protections")
     context = context.update(record=_with_own_protections(model, context.now))
-    # The check requests a new backup if the keys have changed.
+    # Verify the stored backups now.  That requests a new backup if the encryption keys changed.
     context = context.update(checks=evolve(model.checks, due_at=context.now, outdated=True))
     return accepted(context, f"acknowledged that the cluster no longer has {' '.join(flags)}")
 
 
 def _with_own_protections(model: Model, now: float) -> Record:
-    """Return the record with only this scheduler's protections, which outrank all known ones."""
+    """Return the record with its backup and reseed settings replaced by this scheduler's flags.
+
+    Backup manifests also hold these settings.  The record notes the time of this change, so that
+    older manifests do not bring the safer values back.
+    """
     own = Protections.of(model.settings)
     former = model.record.protections
     record = evolve(model.record, protections=own)
-    # The last acknowledgement may be from a clock that was ahead.
-    at = max(model.unix_time(now), notes_of(record).protections_acknowledged_at + 1.0)
+    # The time must increase, even if the previous one came from a clock that was ahead.
+    accepted_at = max(model.unix_time(now), notes_of(record).protections_acknowledged_at + 1.0)
     if (own.target, own.s3_endpoint) != (former.target, former.s3_endpoint):
-        record = without_notes(record)
+        record = without_notes(record)  # the notes describe the previous backup target
     elif notes_of(record).backups_unknown and not lineage_backups(model):
-        return record  # the operator cannot give up protections that the target has yet to show
-    return with_notes(record, protections_acknowledged_at=at) if own.target else record
+        # The record was rebuilt, and no manifest has been found yet.  Note no time, so that the
+        # manifests' settings, which the operator has not seen, will still apply.
+        return record
+    return with_notes(record, protections_acknowledged_at=accepted_at) if own.target else record

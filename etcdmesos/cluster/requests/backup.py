@@ -30,9 +30,10 @@ def handle_backup_request(context: Context) -> Context:
 
 
 def handle_restore_keys(context: Context) -> Context:
-    """Have the backup taken that can undo a client's restore of some keys.
+    """Request a backup with which the operator can undo a client's restore of some keys.
 
-    The client also sends this request without a need for a backup, only to add to the history.
+    The client also sends this request to report its `result`, or that it skips the backup.  Those
+    requests only add an entry to the history.
     """
     event = event_of(context, e.RestoreKeysAsked)
     if event.result:
@@ -43,7 +44,7 @@ def handle_restore_keys(context: Context) -> Context:
 
 
 def _request_backup(context: Context, *, before_restore: bool) -> Context:
-    """Add the request to those that the next backup fulfils, and answer when that will start."""
+    """Queue the request for the next backup, and tell the operator when that backup will start."""
     if blocker := backup_request_blocker(context.model):
         return refused(context, blocker)
     view = context.model.backups
@@ -65,12 +66,12 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
 
 
 def backup_result(order: Order, before: Model, after: Model, _now: float) -> Result | None:
-    """End the order when the first backup that began after it is complete or has failed."""
+    """Return the result of `backup now`, or None until a backup begun after it has finished."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER
     view = after.backups
     if order.number in view.requests:
-        return None
+        return None  # the request still waits for its backup
     backup = view.last
     if backup is None or view.completed_count == before.backups.completed_count:
         return failed(f"the backup failed: {view.failure}")
@@ -80,7 +81,7 @@ def backup_result(order: Order, before: Model, after: Model, _now: float) -> Res
 
 
 def undo_backup_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
-    """End a `restore-keys` order with its backup.  The client reports the restore's own result."""
+    """Return the result of the backup that precedes `restore-keys`, or None until it finishes."""
     result = backup_result(order, before, after, now)
     if result is None or result.failed:
         return result

@@ -21,7 +21,7 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
     if record.uninstalling:
         return refusal("the cluster is being uninstalled")
     if record.deferred_restore is not None:
-        return None
+        return None  # a restore that has not begun can always be cancelled
     if active_restore(model) is None:
         return refusal("no restore of a lost cluster is in progress")
     if not (record.lost_members or model.restore_view.earlier_members):
@@ -35,12 +35,13 @@ def cancel_restore_blocker(model: Model) -> Reason | None:
 
 
 def handle_cancel_restore(context: Context) -> Context:
-    """Put the lost members back, so that they restart with any data that their agents have."""
+    """Cancel the restore, so that the old members restart with any data left on their agents."""
     if blocker := request_blocker(context.model) or cancel_restore_blocker(context.model):
         return refused(context, blocker)
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())
     if not context.model.record.served:
+        # The members predate this record, so it must be rebuilt; no new cluster may start.
         answer = "cancelled the restore: now start the scheduler with -rebuild-record"
         return accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"

@@ -48,7 +48,7 @@ replaces the closing alarm and allows deletes again."""
 
 
 def close_blocker(model: Model, now: float) -> Reason | None:
-    """Return why the cluster cannot be closed, or None if it can be or is already closed."""
+    """Return why the cluster cannot be closed to writes, or None if it can be or already is."""
     if closed(model):
         return None
     if not model.settings.change_log_interval:
@@ -62,10 +62,10 @@ def close_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _data_blocker(model: Model, now: float) -> Reason | None:
-    """Return which alarm, corruption or lack of space prevents closing the cluster, or None."""
+    """Return which alarm, corruption or lack of space prevents `close`, or None."""
     members = model.record.members
     for alarm in assess(model, now).alarms:
-        if not is_closing(alarm):
+        if not is_closing(alarm):  # `close` itself raises an alarm to stop writes
             return refusal(f"etcd has raised {alarm.kind}; resolve the alarm first")
     if members_disagree(model) or any(may_be_corrupt(model, member) for member in members):
         return refusal("the members' data differs; wait until the corrupt member is replaced")
@@ -80,25 +80,26 @@ def _data_blocker(model: Model, now: float) -> Reason | None:
 
 
 def _change_log_blocker(model: Model) -> Reason | None:
-    """Return why the last writes could not be stored in a restorable change log, or None."""
-    follower = model.follower
-    if follower.store_failure or model.backups.failures:
-        failure = follower.store_failure or model.backups.failure
+    """Return why `close` could not store the last writes in a restorable change log, or None."""
+    log = model.follower
+    if log.store_failure or model.backups.failures:
+        failure = log.store_failure or model.backups.failure
         return refusal(f"the backup target is failing: {failure}")
-    if follower.read_failure:
-        return refusal(f"the changes cannot be read: {follower.read_failure}")
-    if follower.base is None or follower.cluster_id != model.record.cluster_id:
+    if log.read_failure:
+        return refusal(f"the changes cannot be read: {log.read_failure}")
+    if log.base is None or log.cluster_id != model.record.cluster_id:
         return refusal("the change log has not started yet; try again after the first backup")
-    drill = last_drill(model)
-    if drill is not None and drill.backup == follower.base.name and not drill.flawless:
+    drill = last_drill(model)  # a test restore; `log.base` is the backup that the log continues
+    if drill is not None and drill.backup == log.base.name and not drill.flawless:
         return refusal(f"{drill.backup} failed its drill; run etcd-mesos-ctl backup now")
     return None
 
 
 def handle_close(context: Context) -> Context:
-    """Begin to close the cluster.
+    """Begin to close the cluster to writes, before a move to another data centre.
 
-    If it is already closed, check it again, because etcd's users may have changed since.
+    The command may be repeated.  It then checks etcd's users again, because they can still change
+    in a closed cluster.
     """
     model = context.model
     if blocker := request_blocker(model) or close_blocker(model, context.now):
@@ -116,12 +117,12 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     closure = model.record.closure
     if closure is not None and closure.closed_revision:
         return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
-    follower = model.follower
+    log = model.follower
     revision = max(revision_of(model, member) for member in model.record.members)
-    backup_reason = new_backup_reason(follower, closing=True)
+    backup_reason = new_backup_reason(log, closing=True)
     backup = f", and a new backup is taken, because {backup_reason}" if backup_reason else ""
     lines = [
-        f"the cluster has revision {revision}, and the backup target has revision {follower.end}",
+        f"the cluster has revision {revision}, and the backup target has revision {log.end}",
         "1. an alarm makes every member reject writes; reads continue, and leases still run out",
         f"2. the rest of the change log is stored{backup}",
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
@@ -131,7 +132,7 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
 
 
 def _close_warnings(model: Model) -> list[str]:
-    """Return a warning if etcd uses authentication, because closing does not freeze its users."""
+    """Return a warning if etcd uses authentication: `close` stops writes, but not user changes."""
     users = model.follower.tail.users if model.follower.tail is not None else None
     warning = (
         "warning: etcd before 3.6 lets every client change the users and roles of a closed cluster"
@@ -140,7 +141,7 @@ def _close_warnings(model: Model) -> list[str]:
 
 
 def close_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when writes have stopped and the backup target has all of them."""
+    """Return the result of `close`, or None until writes have stopped and are all backed up."""
     closure = after.record.closure
     if after.record.uninstalling:
         return failed("the cluster is being uninstalled")
@@ -155,7 +156,10 @@ def close_result(_order: Order, _before: Model, after: Model, now: float) -> Res
 
 
 def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
-    """Return why the cluster cannot be reopened, or None."""
+    """Return why a cluster that was closed to writes cannot be reopened, or None.
+
+    Reopening removes the "closed" mark from the change log, so it needs that log or `force`.
+    """
     if force or model.settings.change_log_interval or not closed(model):
         return None
     return refusal(
@@ -198,7 +202,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
 
 
 def reopen_result(_order: Order, _before: Model, after: Model, _now: float) -> Result | None:
-    """End the order when the cluster accepts writes again."""
+    """Return the result of `reopen`, or None while the cluster is still being reopened."""
     closure = after.record.closure
     if after.record.uninstalling:
         return failed("the cluster is being uninstalled")

@@ -49,7 +49,7 @@ def declare_dead_blocker(model: Model, now: float, names: Sequence[str]) -> Reas
 
 
 def _liveness_blocker(model: Model, member: Member, now: float) -> Reason | None:
-    """Return what shows that `member` has not died, or None."""
+    """Return a refusal if `member` shows a sign of life or was never launched, or else None."""
     name = member.name
     if not member.tasks and member.outside is None:
         return refusal(f"{name} has not been launched yet")
@@ -86,8 +86,7 @@ def handle_declare_dead(context: Context) -> Context:
 def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskStatus]:
     """Return a terminal status for every task of the members `names`.
 
-    It has the state that Mesos reports for an agent that was marked as gone, because every version
-    of the scheduler can read that state in the record.
+    The state is GONE_BY_OPERATOR, because every scheduler version can read it from the record.
     """
     return [
         TaskStatus(
@@ -105,7 +104,7 @@ def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskSta
 
 
 def with_placeholder_task(member: Member) -> Member:
-    """Return `member`, with a placeholder task if it is an external member without one.
+    """Return `member`, with a placeholder task if it runs outside Mesos and has no task yet.
 
     The record stores a member's death as the final state of its task.
     """
@@ -139,8 +138,10 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
 
 
 def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str:
-    """Describe what the scheduler would do next, by asking the gate about a copy of the model in
-    which the members `names` are dead."""
+    """Describe what the scheduler would do next if the members `names` were dead.
+
+    This marks them as dead in a copy of the model, and asks the safety gate about that copy.
+    """
     dead_tasks = {status.task_id: status for status in declared_dead_statuses(model.record, names)}
     members = tuple(
         with_placeholder_task(m) if m.name in names else m for m in model.record.members

@@ -26,6 +26,7 @@ from etcdmesos.cluster.state.model import Context, Model
 def defrag_blocker(model: Model, now: float) -> Reason | None:
     """Return why a new defragmentation cannot begin now, or None."""
     if model.defrag is not None and model.defrag.in_progress and model.defrag.early:
+        # An `early` run is an automatic one that began before the quota was reached.
         return refusal(
             "not now: -auto-defrag is defragmenting members; try again when it has finished"
         )
@@ -41,7 +42,7 @@ def handle_defrag(context: Context) -> Context:
     model = context.model
     if blocker := request_blocker(model):
         return refused(context, blocker)
-    run_compacts = model.defrag is not None and not model.defrag.early
+    run_compacts = model.defrag is not None and not model.defrag.early  # early runs do not compact
     if run_compacts and (progress := defrag.current_defrag_step(model)):
         return accepted(context, str(progress))
     if blocker := defrag_blocker(model, context.now):
@@ -72,7 +73,7 @@ def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
 
 
 def defrag_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
-    """End the order when the defragmentation has finished or failed."""
+    """Return the result of `defrag`, or None while the defragmentation is in progress."""
     run = after.defrag
     if run is None or order.predates_failover(after):
         return LOST_IN_FAILOVER

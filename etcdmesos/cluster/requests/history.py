@@ -43,9 +43,10 @@ def request_entries(event: Event, step: Step[Model, Record]) -> Iterator[History
 
 
 def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
-    """Return the order that a request's entry began, or None if there is no end to wait for.
+    """Return the unfinished request that a history entry describes, or None.
 
-    `about` is that of the entry, and `at` its Unix time.
+    None means that the request was refused, or was complete at once.  `about` holds the entry's
+    details, and `at` is its Unix time.
     """
     arguments = {name: str(value) for name, value in about.items() if name != "accepted"}
     operation = arguments.pop("operation", "")
@@ -57,7 +58,7 @@ def order_of(about: Mapping[str, str | bool], at: float) -> Order | None:
 
 
 def result_entry(order: Order, before: Model, after: Model, now: float) -> HistoryEntry | None:
-    """Return the entry that ends `order`, or None if it is still in progress after this step."""
+    """Return the history entry for the result of the request `order`, or None until it has one."""
     if not after.may_change_record:
         return None
     result = END_CONDITIONS[order.operation](order, before, after, now)

@@ -56,7 +56,7 @@ def handle_move_in(context: Context) -> Context:
 
 
 def move_in_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the last external member has been removed."""
+    """Return the result of `move-in`, or None while members outside Mesos are being replaced."""
     record = after.record
     if record.is_moving_out:
         return failed("the move-in was cancelled by etcd-mesos-ctl move-out")
@@ -105,7 +105,7 @@ def move_out_blocker(model: Model, new_member: str) -> Reason | None:
 
 
 def handle_move_out(context: Context) -> Context:
-    """Begin to replace the members on Mesos with external ones, and add the named one, if any."""
+    """Begin to move the cluster out of Mesos.  The request may name an external member to add."""
     model = context.model
     new_member = event_of(context, MoveOutAsked).member
     if blocker := request_blocker(model) or move_out_blocker(model, new_member):

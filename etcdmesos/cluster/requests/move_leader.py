@@ -33,7 +33,7 @@ def handle_move_leader(context: Context) -> Context:
 
 
 def move_leader_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the transfer has failed, or when probes show its new leader."""
+    """Return the result of `move-leader`, or None until it fails or probes show the new leader."""
     if order.predates_failover(after):
         return LOST_IN_FAILOVER
     if after.under_way(MoveLeader):

@@ -43,20 +43,22 @@ class Order:
         return int(self.id.partition(".")[2])
 
     def predates_failover(self, model: Model) -> bool:
-        """Return whether an earlier scheduler accepted the request.  Its unsaved state is lost."""
+        """Return whether an earlier scheduler accepted the request, so unsaved progress is lost."""
         return self.id.partition(".")[0] != str(model.record.epoch)
 
     def has_completed(
         self, before: Model, listed_before: Recoveries, listed_after: Recoveries
     ) -> bool:
-        """Return whether the record's list of reseeds or restores has grown since the request.
+        """Return whether a reseed or restore has completed since this request was made.
 
-        The lists are from before and after one step, and `before` is the model before that step.
+        `listed_before` and `listed_after` are the record's completed reseeds (or restores) before
+        and after the current step.  `before` is the model before that step.
         """
         if not listed_after:
             return False
         completed_at = listed_after[-1].at
-        # After a failover, the two times are from different clocks, so prefer what this step shows.
+        # After a failover, `completed_at` and `self.at` come from different clocks.  So first look
+        # for an entry that this step has added.
         added_now = before.may_change_record and all(
             known.at != completed_at for known in listed_before
         )
@@ -77,12 +79,12 @@ has ended."""
 
 
 def succeeded(text: str) -> Result:
-    """Return the result of an order that did what the operator asked for."""
+    """Return the result of a request that did what the operator asked for."""
     return Result(text, failed=False)
 
 
 def failed(text: str) -> Result:
-    """Return the result of an order that failed, or was cancelled or abandoned."""
+    """Return the result of a request that failed, or was cancelled or abandoned."""
     return Result(text, failed=True)
 
 
@@ -93,10 +95,10 @@ LOST_IN_FAILOVER = failed(
 
 
 def has_settled(model: Model, now: float) -> bool:
-    """Return whether the cluster is healthy, or serves and cannot become healthy for now.
+    """Return whether a request that changed the members may now be reported as finished.
 
-    After a change of members, a script expects a healthy cluster for its next command.  But the
-    change must also end if an unrelated member is down or missing, or the scheduler is paused.
+    Normally the cluster must be healthy, because a script's next command expects that.  Serving is
+    enough if a member is down or missing, or the scheduler is paused: the wait might never end.
     """
     if model.phase == "healthy":
         return True

@@ -25,7 +25,7 @@ def pause_request_blocker(model: Model, seconds: float) -> Reason | None:
 
 
 def handle_pause(context: Context) -> Context:
-    """Save a pause, or change the end of the current one, whose reason is kept by default."""
+    """Save a pause, or change when the current one ends.  Without a new reason, keep the old."""
     model = context.model
     event = event_of(context, e.PauseAsked)
     if blocker := request_blocker(model) or pause_request_blocker(model, event.seconds):
@@ -41,7 +41,10 @@ def handle_pause(context: Context) -> Context:
 
 
 def pause_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the pause is over.  Unlike this, `pause -wait` returns when it begins."""
+    """Return the result of `pause` for the history, or None until the scheduler has resumed.
+
+    `pause -wait` does not wait for this result: it returns as soon as the pause begins.
+    """
     return None if after.active_pause(now) else succeeded("the scheduler has resumed")
 
 

@@ -43,7 +43,10 @@ def release_blocker(model: Model, names: Collection[str]) -> Reason | None:
 
 
 def handle_release(context: Context) -> Context:
-    """Save that the operator accepts the loss of this data, so that the gate allows deleting it."""
+    """Give up the kept data of the named former members, so that it will be deleted.
+
+    The record may list such a member in `lost_members` (during a restore) or in `leftovers`.
+    """
     model = context.model
     record = model.record
     names = event_of(context, ReleaseAsked).members
@@ -51,7 +54,7 @@ def handle_release(context: Context) -> Context:
         return refused(context, blocker)
     context = retire_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
-        if not leftover.released:
+        if not leftover.released:  # otherwise its volume was already freed for a new member
             context = retire_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     context = mark_volumes_disposable(context, names).update_record(
@@ -74,7 +77,7 @@ def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[s
 def _describe_deletion(model: Model, name: str, now: float) -> Iterator[str]:
     """Yield lines about the data of the former member `name`, and the writes that would be lost."""
     leftover = model.record.leftover(name)
-    if leftover is None or not leftover.released:
+    if leftover is None or not leftover.released:  # once `released`, only a backup is left
         yield f"{describe_kept_data(model, name, now)}, and would be deleted now"
     if leftover is not None and leftover.removed_as_corrupt:
         yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"

@@ -28,7 +28,7 @@ def handle_replace(context: Context) -> Context:
 
 
 def replace_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the member has been removed, or its replacement was cancelled."""
+    """Return the result of `replace`, or None while the replacement is in progress."""
     name = order.arguments["member"]
     member = after.record.member(name)
     if member is None:

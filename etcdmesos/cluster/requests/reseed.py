@@ -76,14 +76,17 @@ def _seed_blocker(model: Model, name: str) -> Reason | None:
 
 
 def handle_reseed(context: Context) -> Context:
-    """Start a reseed, or continue the one in progress with the operator's confirmation."""
+    """Start a reseed, or continue the one in progress with the operator's confirmation.
+
+    The operator confirms that the unreachable members do not serve, so no proof is needed.
+    """
     model = context.model
     name = event_of(context, ReseedAsked).member
     if blocker := request_blocker(model) or reseed_request_blocker(model, context.now, name):
         return refused(context, blocker)
     answer = f"reseeding from {name or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
-    if reseed is None or reseed.stage is ReseedStage.RELEASING:
+    if reseed is None or reseed.stage is ReseedStage.RELEASING:  # none, or an abandoned one
         context = begin_reseed(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
         return accepted(context, answer)
     if reseed.stage is ReseedStage.SEEDING:
@@ -92,7 +95,7 @@ def handle_reseed(context: Context) -> Context:
 
 
 def reseed_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the record lists a new reseed, or no reseed is in progress any more."""
+    """Return the result of `reseed`, or None until the reseed is complete or abandoned."""
     reseeds = after.record.reseeds
     if order.has_completed(before, before.record.reseeds, reseeds):
         return succeeded(describe_reseed(reseeds[-1]))
@@ -106,18 +109,18 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
 
     The result includes the calculation of whether the old cluster could keep serving.
     """
-    possible_voters = configurations(model.record)
+    voter_sets = configurations(model.record)
     dead = dead_names(model)
     stoppable = frozenset(survivor.name for survivor in _stoppable_members(model, now))
     stopped = held_names(model) | stoppable
-    safe = quorum_impossible(possible_voters, dead, stopped)
-    may_serve = [] if safe else list(may_still_serve(possible_voters, dead, stopped))
+    old_quorum_impossible = quorum_impossible(voter_sets, dead, stopped)
+    may_serve = [] if old_quorum_impossible else list(may_still_serve(voter_sets, dead, stopped))
     calculation = {
         "quorum_gone": quorum_gone(model, now),
         "known_dead": sorted(dead),
         "in_reach": sorted(stoppable),
         "may_serve": may_serve,
-        "proven_once_held": safe,
+        "proven_once_held": old_quorum_impossible,
         "highest_revision": highest_revision(model),
     }
     lines = _describe_cluster(model, now, may_serve)
@@ -129,7 +132,7 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
 def _stoppable_members(model: Model, now: float) -> list[Member]:
     """Return the members whose executors would respond to a command to stop etcd.
 
-    Mesos takes a while to report a lost machine, so a member that it calls reachable may not be.
+    Silent members are left out, because Mesos takes a while to report a lost machine.
     """
     return [
         member
@@ -139,7 +142,7 @@ def _stoppable_members(model: Model, now: float) -> list[Member]:
 
 
 def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[str]:
-    """Describe each member, the quorum, and the risk from the members that `may_serve`."""
+    """Describe each member and the quorum.  `may_serve` names members that a reseed cannot stop."""
     lines = []
     for member in model.record.members:
         line = f"{member.name} on {member.hostname} ({member.role.value}) "
@@ -162,15 +165,19 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
 
 
 def _describe_health(model: Model, member: Member, now: float) -> str:
-    """Describe whether `member` is alive and reachable, in words that follow its name."""
+    """Return the end of a sentence such as "etcd-1 on host-a (voter) is dead"."""
     silence = f"has been silent for {silent_for(model, member, now):.0f} s"
     if model.has_exited(member):
         return "is dead"
     if is_silent_without_report(model, member, now):
         return f"{silence}, but Mesos still reports it as running"
     if member not in reachable_members(model):
-        lost = is_unreachable(model, member)
-        return "is unreachable, and may still serve" if lost else "has not been reported by Mesos"
+        unreachable = is_unreachable(model, member)
+        return (
+            "is unreachable, and may still serve"
+            if unreachable
+            else "has not been reported by Mesos"
+        )
     note = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
     if silent_for(model, member, now):
         return f"{silence}, but its executor is reachable{note}"

@@ -34,7 +34,7 @@ def handle_resize(context: Context) -> Context:
 
 
 def resize_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the cluster has the requested size, or another size is requested."""
+    """Return the result of `resize`, or None until the size is reached or changed again."""
     size = after.record.target_size
     if str(size) != order.arguments["size"]:
         return failed(f"a later resize changed the size to {size} members")

@@ -46,7 +46,7 @@ def handle_restart(context: Context) -> Context:
 
 
 def restart_result(order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the member serves in its new task, or has been removed."""
+    """Return the result of `restart`, or None until the member serves again or is removed."""
     name = order.arguments["member"]
     member = after.record.member(name)
     if member is None:

@@ -86,6 +86,7 @@ def restore_request_blocker(model: Model) -> Reason | None:
     """Return why the operator cannot restore a lost or new cluster now, or None."""
     if blocker := phase_blocker(model.phase, RestoreAsked):
         return blocker
+    # `unended_backups` are those of an earlier cluster that was never uninstalled.
     expects_restore = model.record.origin is Origin.BACKUP or model.record.unended_backups
     if model.phase == "bootstrapping" and not expects_restore:
         return refusal(
@@ -128,13 +129,13 @@ def handle_restore(context: Context) -> Context:
     source = _requested_source(context)
     if isinstance(source, Reason):
         return refused(context, source)
-    older = _allows_older_backup(context)
+    allow_older = _allows_older_backup(context)
     begun = begin_restore(
-        context, source, "the operator requested it", older=older, by_operator=True
+        context, source, "the operator requested it", older=allow_older, by_operator=True
     )
     if model.phase == "lost" and not all_ended(model):
-        # A task is looking for missing data, and starts etcd if it finds any.  Defer the restore
-        # until that is known.
+        # A member's task is still searching its agent for the data, and starts etcd if it finds
+        # any.  Defer the restore until the search has finished.
         begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
     return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
@@ -152,6 +153,7 @@ def handle_rollback(context: Context) -> Context:
         return refused(context, source)
     answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
     if source.newest and source.at is None and model.settings.change_log_interval:
+        # Without -at, a rollback restores only the snapshot, and ignores the change log.
         answer += f"; {SNAPSHOT_ONLY_NOTICE}"
     return accepted(
         rollback.begin_rollback(context, source, older=_allows_older_backup(context)), answer
@@ -159,7 +161,7 @@ def handle_rollback(context: Context) -> Context:
 
 
 def _requested_source(context: Context) -> Source | Reason:
-    """Return the backup and the moment that the request names, or why they cannot be restored."""
+    """Return the backup and point in time that the request names, or a reason to refuse them."""
     model = context.model
     event = event_of(context, RestoreAsked)
     try:
@@ -176,7 +178,7 @@ def _allows_older_backup(context: Context) -> bool:
 
 
 def restore_result(order: Order, before: Model, after: Model, now: float) -> Result | None:
-    """End the order when the record lists a new restore, or no restore is in progress any more."""
+    """Return the result of `restore`, or None while the restore is pending or in progress."""
     record = after.record
     if order.has_completed(before, before.record.restores, record.restores):
         restored = record.restores[-1]
@@ -207,7 +209,8 @@ def dry_run_of_restore(
 ) -> dict[str, Any]:
     """Describe what a restore would do now, without reading the backup target.
 
-    `text` is the source as the operator typed it.
+    `text` is the source as the operator typed it.  `over_living` allows a rollback of a running
+    cluster.  `at` is the point in time to restore; END means the end of the change log.
     """
     is_rollback = over_living and phase_blocker(model.phase, RestoreAsked) is not None
     if is_rollback:
@@ -221,7 +224,7 @@ def dry_run_of_restore(
     try:
         source = evolve(parse_backup_source(model, text), at=at)
         backup = None
-        # Only the backup target can tell which backup leads to a moment.
+        # Finding the right backup for a point in time would require reading the backup target.
         if source.name or at in (None, END):
             backup = known_backup(model, source, living=is_rollback and at is None)
     except (BadUsage, NoSuchBackup, DamagedBackup) as error:
@@ -242,25 +245,35 @@ def dry_run_of_restore(
 def _describe_source(
     model: Model, source: Source, backup: Manifest | None, *, is_rollback: bool
 ) -> list[str]:
-    """Describe the data that `source` would restore.  `backup` is its backup, if that is known."""
+    """Describe the data that a restore from `source` would yield.
+
+    `backup` is the manifest of the chosen backup, if known.  `source.at` is a point in time, END
+    for the end of the change log, or None if the operator gave no -at.
+    """
     if source.path:
         return [f"{source.path}, on this scheduler's host, is checked when it is restored"]
     if source.folder or (backup is None and source.at in (None, END)):
         return [f"{source} is checked when it is restored"]
     if source.at not in (None, END) or backup is None:
         return [f"the moment is {source.at}; {describe_windows(restorable_windows(model))}"]
-    logs = (log for log in restorable_windows(model) if log.cluster_id == backup.cluster_id)
-    log = next((log for log in logs if log.first <= backup.revision < log.last), None)
-    if log is None:
+    periods = (
+        period for period in restorable_windows(model) if period.cluster_id == backup.cluster_id
+    )
+    period = next(
+        (period for period in periods if period.first <= backup.revision < period.last), None
+    )
+    if period is None:
         return _describe_backup(model, backup, backup.revision)
     uses_log = source.at == END or (source.newest and not is_rollback)
     if uses_log:
-        extended = f"the change log extends it to revision {log.last}, as of {iso(log.until)}"
-        return _describe_backup(model, backup, log.last, extended)
-    unused = (
-        SNAPSHOT_ONLY_NOTICE if source.newest else f"-at=end would extend it to revision {log.last}"
+        extended = f"the change log extends it to revision {period.last}, as of {iso(period.until)}"
+        return _describe_backup(model, backup, period.last, extended)
+    log_hint = (
+        SNAPSHOT_ONLY_NOTICE
+        if source.newest
+        else f"-at=end would extend it to revision {period.last}"
     )
-    return _describe_backup(model, backup, backup.revision, unused)
+    return _describe_backup(model, backup, backup.revision, log_hint)
 
 
 def _describe_backup(

@@ -122,6 +122,7 @@ def _undo(context: Context) -> Context:
     """Begin to give the members the launch config that they had before the rollout."""
     rollout = context.model.record.rollout
     if rollout is not None and rollout.undone and rollout.stopped in ("", UNDONE):
+        # An undo was requested before: it is still running (""), or is complete (UNDONE).
         state = "has been undone" if rollout.stopped else "is already being undone"
         return accepted(context, f"the rollout {state}")
     if blocker := undo_blocker(context.model):
@@ -144,7 +145,11 @@ def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
 
 
 def rollout_result(order: Order, _before: Model, after: Model, _now: float) -> Result | None:
-    """End a `start`, `resume` or `undo` when the rollout is complete, undone or stopped."""
+    """Return the result of `rollout start`, `resume` or `undo`, or None while the rollout runs.
+
+    `rollout.stopped` is the reason for stopping, or UNDONE after a complete undo.  A rollout that
+    has completed, or that an operator has stopped, is removed from the record.
+    """
     rollout = after.record.rollout
     if rollout is not None and not rollout.stopped:
         return None

@@ -43,7 +43,7 @@ def handle_uninstall(context: Context) -> Context:
 
 
 def uninstall_result(_order: Order, _before: Model, after: Model, now: float) -> Result | None:
-    """End the order when Mesos has removed the framework."""
+    """Return the result of `uninstall`, or None until Mesos has removed the framework."""
     return succeeded(join_reasons(reasons(after, now))) if after.framework_uninstalled else None
 
 

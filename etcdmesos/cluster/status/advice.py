@@ -47,7 +47,7 @@ class Advice:
     def message(
         self, code: Code, mark: Callable[[str], str], *, optional_parts: bool = True
     ) -> str:
-        """Return the reason's message with placeholders, which `mark` formats."""
+        """Return the message for `code` with placeholders.  `mark` formats each placeholder."""
 
         def placeholder(key: str) -> str:
             # A name for this reason's placeholder overrides the name that all reasons share.

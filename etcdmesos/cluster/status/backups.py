@@ -68,7 +68,7 @@ def backup_list(model: Model) -> dict[str, Any]:
     view = model.backups
     backups = view.catalogue.backups if view.catalogue else ()
     all_timelines = timelines(view.catalogue) if view.catalogue else ()
-    windows = restorable_windows(model)
+    restorable_periods = restorable_windows(model)
     return {
         "target": settings.target if settings else None,
         **s3_settings(model),
@@ -76,7 +76,7 @@ def backup_list(model: Model) -> dict[str, Any]:
         "restore_s3_region": model.settings.restore.s3_region,
         "restore_s3_addressing": model.settings.restore.s3_addressing,
         "backups": [_backup_json(model, manifest) for manifest in backups],
-        "timelines": [timeline.to_json(windows) for timeline in all_timelines],
+        "timelines": [timeline.to_json(restorable_periods) for timeline in all_timelines],
         "trouble": str(backup_check_problem(model) or backup_problem(model) or ""),
     }
 
@@ -133,8 +133,8 @@ def backup_changes(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     change_log_changed = after.follower is not before.follower
     if change_log_changed:
         yield from change_log_changes(before, after)
-    check_found_new_fault = after.checks.fault not in ("", before.checks.fault)
-    if check_found_new_fault:
+    new_backup_fault_found = after.checks.fault not in ("", before.checks.fault)
+    if new_backup_fault_found:
         yield str(backup_check_problem(after)), True
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:

@@ -19,7 +19,7 @@ _ROLLBACK_CAUSE = "an operator restored a backup over the running cluster"
 
 
 def cause(model: Model, now: float) -> str:
-    """Return the cause in one line, or "" if the verdict's own text says all that is known."""
+    """Return in one line why the cluster is at risk or down, or "" if no cause is known."""
     reseed = model.record.reseed
     if reseed is not None and reseed.is_rollback:
         return _ROLLBACK_CAUSE
@@ -47,17 +47,17 @@ def _describe_alarms(model: Model, now: float) -> str:
 def _describe_absent_members(model: Model, now: float) -> str:
     """Describe the voters that have failed or are down for planned work.
 
-    When a member is dead or silent, others may lose their leader only as a result.  So other
-    failures are named only if no member is dead or silent.
+    If any voter is dead or silent, other failures are left out: those members may only have lost
+    their leader as a result.
     """
     all_voters = voters(model.record)
     planned = [m for m in all_voters if is_absent_as_planned(model, m, now)]
-    gone = [
+    dead_or_silent = [
         m
         for m in all_voters
         if m not in planned and (model.has_exited(m) or silent_for(model, m, now))
     ]
-    failed = gone or failed_voters(model, now)
+    failed = dead_or_silent or failed_voters(model, now)
     descriptions = [_describe_failure(model, member, now) for member in failed]
     descriptions += [_describe_planned_work(model, member) for member in planned]
     return "; ".join(descriptions)
@@ -80,10 +80,10 @@ def _describe_planned_work(model: Model, member: Member) -> str:
 
 
 def _describe_missing_members(model: Model) -> str:
-    """Explain why members are missing although none of the present ones has failed.
+    """Explain why the cluster has too few members, although no member has failed.
 
-    Return "" if none is missing, or if the cluster has a worse problem: the members' data differs,
-    or it commits no writes.
+    Return "" if no member is missing.  Also return "" if there is a worse problem: the members'
+    data differs, or the cluster commits no writes.
     """
     record = model.record
     if record.restore is not None:

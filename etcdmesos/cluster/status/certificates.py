@@ -55,8 +55,8 @@ def _member_expiries(
 ) -> Iterator[tuple[Code, float]]:
     """Yield a code and an expiry time for each certificate of the member that needs a warning.
 
-    These are a CA that expires before the scheduler's does, and the member's own certificate if it
-    was not renewed.  The time is 0 if the member does not report which CA it has loaded.
+    The member may have loaded another CA that expires before the scheduler's CA.  Or its own
+    certificate may not have been renewed.  The time is 0 if the member does not report its CA.
     """
     view = certificate_view(model, member)
     unix_now = model.unix_time(now)
@@ -80,9 +80,9 @@ def _member_expiries(
 
 
 def expiry_recovery_reason(model: Model, now: float) -> Reason | None:
-    """Return that a voter with an expired certificate is being restarted, or what blocks that.
+    """Describe the restart of the first voter whose certificate has expired, or what blocks it.
 
-    Only the first such voter is described.  Return None if there is none.
+    Return None if no voter's certificate has expired.
     """
     for member in expired_voters(model, now):
         blocker = gate.blocker(model, StopTask.of(member.tasks[-1]), now)

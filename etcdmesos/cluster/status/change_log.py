@@ -53,10 +53,10 @@ def change_log_stats(model: Model, now: float) -> dict[str, Any] | None:
     if not model.settings.change_log_interval:
         return None
     log = model.follower
-    windows = [window.to_json() for window in restorable_windows(model)]
+    restorable_periods = [window.to_json() for window in restorable_windows(model)]
     return {
         "state": log.phase,
-        "windows": windows,
+        "windows": restorable_periods,
         "seen_revision": log_end(model),
         "unstored_seconds": round(unstored_seconds(model, now), 1),
         "failure": log.store_failure or log.read_failure,

@@ -29,9 +29,9 @@ _STAGE_CODES = {
 
 
 def closure_reason(model: Model, now: float) -> Reason | None:
-    """Return the stage of closing or reopening as a reason.
+    """Describe how far the operator's `close` (stop all writes) or `reopen` has got.
 
-    For an open cluster, return None, unless etcd still has the alarm that closed it.
+    For an open cluster, return None, unless etcd still has the alarm that stopped the writes.
     """
     closure = model.record.closure
     if closure is None:
@@ -51,7 +51,7 @@ def closure_reason(model: Model, now: float) -> Reason | None:
 
 
 def _stage_failure(model: Model, now: float) -> str:
-    """Return why the current stage of the closure makes no progress, or "" if nothing failed."""
+    """Return why `close` (stop all writes) or `reopen` is stuck, or "" if nothing has failed."""
     closure = model.record.closure
     log = model.follower
     health = assess(model, now)
@@ -66,8 +66,8 @@ def _stage_failure(model: Model, now: float) -> str:
         if writes_may_continue(model, now):
             return "raising the alarm again, because a member lacks it"
         return ""
-    # The remaining stages wait for the change log: to store the last writes, or to remove the mark
-    # that says that the cluster is closed.  The log needs a backup to continue from, its `base`.
+    # In the remaining stages, the change log must store the last writes or remove its "closed"
+    # mark.  The log needs a backup to continue from, its `base`.
     if not model.settings.change_log_interval:
         return NO_CHANGE_LOG_MESSAGE
     if log.store_failure:
@@ -82,7 +82,7 @@ def _stage_failure(model: Model, now: float) -> str:
 
 
 def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
-    """Return the field `closure` of /stats, or None if the cluster is open."""
+    """Return the field `closure` of /stats, or None unless an operator has run `close`."""
     closure = model.record.closure
     if closure is None:
         return None
@@ -97,7 +97,7 @@ def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
 
 
 def closure_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
-    """Yield the history entries for a step that changed the closure."""
+    """Yield history entries for the progress of `close` (stop all writes) or `reopen`."""
     old_closure = before.record.closure
     closure = after.record.closure
     # A standby only reads the record, and a record that was just loaded has no news.

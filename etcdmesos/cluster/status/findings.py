@@ -318,18 +318,18 @@ _ALARM_FINDINGS = {
 
 
 def _alarm_findings(model: Model, health: Assessment) -> Iterator[Finding]:
-    """Yield a finding for each NOSPACE or CORRUPT alarm, except the alarm that closes a cluster."""
+    """Yield a finding for each NOSPACE or CORRUPT alarm, except the one that `close` raises."""
     name_by_id = {member.id: member.name for member in model.record.members if member.id}
     attributed_kinds = {
         alarm.kind for alarm in health.alarms if alarm.member_id != UNKNOWN_MEMBER_ID
     }
     if model.record.closure is not None:
-        attributed_kinds.add(CORRUPT)  # a cluster is closed by raising a CORRUPT alarm
+        attributed_kinds.add(CORRUPT)  # `close` stops writes by raising a CORRUPT alarm
     for alarm in health.alarms:
         if is_closing(alarm) or alarm.kind not in _ALARM_FINDINGS:
             continue
-        # A member that does not know our token yet reveals that there is an alarm, but not whose.
-        # Skip such an alarm if one of the same kind is already accounted for.
+        # A member that does not know our auth token yet reports an alarm without a member ID.
+        # Skip that alarm if another of the same kind is already accounted for.
         member_unknown = alarm.member_id == UNKNOWN_MEMBER_ID
         if member_unknown and alarm.kind in attributed_kinds:
             continue
@@ -409,7 +409,7 @@ def _raft_term_findings(model: Model, now: float) -> Iterator[Finding]:
 def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
     """Yield findings for backups, restore drills and the change log.
 
-    The first is for a scheduler whose flags protect the data less than those of an earlier one.
+    PROTECTION means that this scheduler's backup or reseed flags are weaker than earlier ones.
     """
     if (reason := weaker_protections_warning(model)) is not None:
         yield _finding(FindingKind.PROTECTION, reason)

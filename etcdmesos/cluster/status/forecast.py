@@ -108,7 +108,7 @@ def forecast(model: Model, now: float) -> Forecast | None:
             return replacement
     if (progress := progress_of(model, now)) is not None and progress.at < len(progress.steps):
         return _operation_forecast(model, progress, now)
-    # The stage of a closure is also a finding, so `_wait_reasons` would leave it out.
+    # The progress of `close` is also a finding, so `_wait_reasons` would leave it out.
     waits = reasons(model, now) if model.phase == "closed" else _wait_reasons(model, now)
     if waits:
         return Forecast(join_reasons([waits[0]]))
@@ -118,7 +118,7 @@ def forecast(model: Model, now: float) -> Forecast | None:
 
 
 def _wait_reasons(model: Model, now: float) -> list[Reason]:
-    """Return the reasons that neither the verdict nor a finding states."""
+    """Return what the scheduler waits for, except what other lines of `status` already say."""
     finding_reasons = [finding.reason for finding in findings(model, assess(model, now), now)]
     verdict_codes = set(_COVERED_BY_VERDICT)
     if not model.availability.commits:
@@ -183,8 +183,8 @@ def _planned_restart_in_progress(model: Model, now: float) -> bool:
 def _reseed_forecast(model: Model, now: float) -> Forecast:
     """Predict when a cluster without quorum will be reseeded, or what blocks the reseed.
 
-    This asks the gate again at the end of each wait, until the gate permits the reseed or names a
-    blocker that time alone does not remove.
+    This simulates time: whenever the safety gate says to wait, it is asked again at the end of the
+    wait.  A wait without an end time is the blocker.
     """
     if all_ended(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
         # The scheduler waits for the members to restart with their data.
@@ -201,10 +201,9 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
 
 
 def _assume_silent_members_lost(model: Model, now: float) -> tuple[Model, float]:
-    """Return the future model in which Mesos has reported the silent voters, and its time.
+    """Predict the model once Mesos reports the silent voters as unreachable, and when that is.
 
-    A voter that is silent without any reported failure has probably lost its machine.  Mesos will
-    mark its task as unreachable after a timeout.
+    A voter that is silent without any reported failure has probably lost its machine.
     """
     silent = [
         member for member in voters(model.record) if is_silent_without_report(model, member, now)

@@ -192,10 +192,10 @@ def _etcd_leader_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _term_and_leader(model: Model) -> tuple[int, str]:
-    """Return the highest term in which a member named a leader, and that leader's name.
+    """Return the highest raft term in which a member named a leader, and that leader's name.
 
-    The highest term counts, because a member that lags may still name the previous leader.  The
-    name is "" if the leader is dead or has no quorum, or while a seed starts a new cluster.
+    A member that lags may still name the previous leader, so lower terms are ignored.  The name is
+    "" if the leader is dead or has no quorum, or while a reseed or restore starts a new cluster.
     """
     reports = [view.latest for view in model.member_views.values() if view.latest is not None]
     own_reports = [

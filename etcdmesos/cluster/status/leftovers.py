@@ -48,8 +48,8 @@ def _expiry_time(leftover: Leftover) -> str:
 def _leftover_state(model: Model, leftover: Leftover) -> str:
     """Return the `state` of a former member's data for /stats.
 
-    The data is "measured" once an executor has read its revision, and "awaited" while no executor
-    runs that could do so.
+    "measured" means that an executor has read the data's revision.  "awaited" means that no
+    executor is running to read it.
     """
     if leftover.removed_as_corrupt:
         return "corrupt"
@@ -112,9 +112,9 @@ def lost_write_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
 
 
 def _has_lost_writes(leftover: Leftover) -> bool:
-    """Return whether a former member's data goes beyond the revision the cluster started from.
+    """Return whether a former member has writes that the current cluster lacks.
 
-    That revision (`base`) is 0 if the cluster started from other data, so any write then counts.
+    `base` is the revision that the cluster started from, or 0 if it started from unrelated data.
     """
     return leftover.revision > leftover.base
 
@@ -150,7 +150,7 @@ def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _drop_explanation(model: Model, leftover: Leftover) -> str:
-    """Return a suffix that explains why a former member's data is no longer kept, or ""."""
+    """Return an explanation to append to "etcd-1 is no longer kept", or "" if none is known."""
     snapshot = snapshot_of(model, leftover)
     cluster_start_revision = leftover.base
     if snapshot is not None and snapshot.revision <= cluster_start_revision:
@@ -178,7 +178,7 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
 def _will_be_released_soon(model: Model, name: str) -> bool:
     """Return whether a former member's task and volume will be freed without the operator's help.
 
-    The scheduler frees them for a new member once a snapshot of the data is at the backup target.
+    The scheduler frees them once a snapshot of the data is at the backup target.
     """
     leftover = model.record.leftover(name)
     if (
@@ -206,10 +206,10 @@ def describe_kept_data(model: Model, name: str, now: float) -> str:
 
 
 def kept_until(model: Model, name: str, now: float) -> str:
-    """Return until when the former member's data is kept, as a time or as a condition in words."""
+    """Return the end of the sentence "The former member's data is kept until ..."."""
     leftover = model.record.leftover(name)
     if leftover is not None and not (expires(leftover) or leftover.member.data_gone):
-        return "you release it"  # it may be the last copy of a write, so it never expires
+        return "you release it"  # the data may be the last copy of a write, so it never expires
     kept_data = leftover or next(
         (volume for volume in model.record.volumes_left if volume.member == name), None
     )
@@ -217,4 +217,4 @@ def kept_until(model: Model, name: str, now: float) -> str:
         return "a day after the restore"  # the member belongs to the cluster that is being restored
     if kept_data.until > model.unix_time(now):
         return iso(kept_data.until)
-    return "the cluster has quorum"
+    return "the cluster has quorum"  # the time is up, but without quorum the data may be needed

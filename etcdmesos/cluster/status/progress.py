@@ -83,7 +83,7 @@ def planned_work(model: Model, now: float) -> str:
 
 def _bootstrap_progress(model: Model, _now: float) -> Progress | None:
     """Return the progress of a bootstrap, or None while an earlier cluster's backups block it."""
-    if model.record.unended_backups:
+    if model.record.unended_backups:  # of a cluster that was never uninstalled
         return None
     members = model.record.members
     size = model.record.target_size
@@ -121,7 +121,7 @@ def _running_cluster_progress(model: Model, now: float) -> Progress | None:
             steps = (f"remove {being_removed}", *_add_member_steps(name))
             return Progress("replacing a member", steps, at=0)
         done = 0 if joining is None else _add_steps_done(model, joining)
-        # Members are numbered from 1, so more numbers than members mean that one has left.
+        # Members are numbered from 1, so one has left if more numbers were used than members exist.
         has_lost_member = record.next_member > len(record.members) + 1
         if has_lost_member and availability(model, now).state is not State.HEALTHY:
             steps = ("remove the failed member", *_add_member_steps(name))
@@ -232,14 +232,14 @@ def restarting_members(model: Model, now: float) -> list[Member]:
 def _rollout_progress(model: Model, now: float) -> Progress | None:
     """Return the progress of a rollout, also between its steps, or of a single restart."""
     rollout = model.record.rollout
-    active = restarting_members(model, now)
+    restarting = restarting_members(model, now)
     if rollout is None or rollout.stopped:
-        return _restart_progress(active[0]) if active else None
+        return _restart_progress(restarting[0]) if restarting else None
     outdated_names = outdated_voters(model)
-    waiting = [m for m in voters(model.record) if m.name in outdated_names and m not in active]
-    if not active and (rollout.paused or not waiting):
+    waiting = [m for m in voters(model.record) if m.name in outdated_names and m not in restarting]
+    if not restarting and (rollout.paused or not waiting):
         return None
-    remaining = [*active, *in_restart_order(waiting, assess(model, now))]
+    remaining = [*restarting, *in_restart_order(waiting, assess(model, now))]
     done = [m for m in _relaunched_voters(rollout, model.record) if m not in remaining]
     return Progress(ROLLOUT, tuple(f"update {m.name}" for m in (*done, *remaining)), len(done))
 
@@ -301,7 +301,7 @@ def _restore_progress(model: Model, _now: float) -> Progress | None:
 def _rollback_progress(model: Model) -> Progress | None:
     """Return the progress of a restore over a running cluster, or None if there is none.
 
-    The first two steps only prepare the operator's request.  The others are saved as a reseed.
+    During the first two steps, the rollback is a pending request.  Then it is saved as a reseed.
     """
     request = model.pending_rollback()
     reseed = model.record.reseed
@@ -320,7 +320,7 @@ def _rollback_progress(model: Model) -> Progress | None:
         return Progress("restoring a backup", steps, at=1 if backup_checked else 0)
     # These stages correspond to the steps that follow the first two.
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
-    # Nothing is fetched until the undo backup has the last writes, so that counts as stopping.
+    # While the undo backup still lacks the last writes, show the step "stop the members".
     stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
     return Progress("restoring a backup", steps, 2 + stages.index(stage))
 

@@ -64,7 +64,7 @@ def _seconds_without_quorum(model: Model, now: float) -> float:
 def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield that the scheduler waits for Mesos to report silent members as lost.
 
-    This applies while too many voters are silent for a quorum, but their tasks count as running.
+    This applies while too few voters answer for a quorum, but Mesos still reports running tasks.
     """
     all_voters = voters(model.record)
     silent = [member for member in all_voters if silent_for(model, member, now)]
@@ -77,7 +77,7 @@ def unreported_loss_reasons(model: Model, now: float) -> Iterator[Reason]:
     loss_is_confirmed = model.quorum_watch is not None
     if not running or quorum_responds or loss_is_confirmed:
         return
-    # Mesos will never report members as lost that run, and that only this scheduler cannot reach.
+    # If only this scheduler cannot reach the members, Mesos will never report them as lost.
     if not voters_hidden_from_scheduler(model, now):
         yield Reason(Code.MESOS_TO_REPORT, members=running)
 
@@ -148,7 +148,7 @@ def _extending_reasons(model: Model, reseed: Reseed, _now: float) -> Iterator[Re
 
 
 def _seeding_reasons(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
-    """Yield what the seed must still show before it counts as the new cluster."""
+    """Yield which check the seed member has yet to pass before it counts as the new cluster."""
     seed = model.record.member(reseed.seed)
     failed_check = seed_verification_blocker(model, seed) if seed is not None else None
     yield Reason(Code.WAITING_FOR_SEED, member=reseed.seed)
@@ -182,7 +182,7 @@ def describe_reseed(reseed: CompletedReseed) -> str:
 
 
 def _describe_reseed_action(reseed: CompletedReseed) -> str:
-    """Say from which data the cluster was reseeded, and why."""
+    """Return a phrase such as "reseeded from etcd-2 at an operator's request"."""
     why = "at an operator's request" if reseed.by_operator else f"because {reseed.why}"
     source = (
         f"backup {reseed.backup} (newer than every survivor)" if reseed.backup else reseed.member
@@ -218,8 +218,10 @@ def _describe_reseed_data(reseed: CompletedReseed) -> str:
 def _reseed_json(reseed: CompletedReseed) -> dict[str, Any]:
     """Describe a successful reseed for /stats.  Omit the change log's fields if empty."""
     fields = {**asdict(reseed), "recovered": reseed.recovered_revisions}
-    unused = {name for name in ("survivor_revision", "recovered", "log_fault") if not fields[name]}
-    fields = {name: value for name, value in fields.items() if name not in unused}
+    empty_names = {
+        name for name in ("survivor_revision", "recovered", "log_fault") if not fields[name]
+    }
+    fields = {name: value for name, value in fields.items() if name not in empty_names}
     return {
         **fields,
         "at": iso(reseed.at),

@@ -92,7 +92,7 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _launching_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    """Yield that the backup has passed its check, and why its member is not launched yet."""
+    """Yield that the backup is verified, and why no member is launched to restore it yet."""
     yield Reason(Code.BACKUP_SOUND, **_chosen_point_fields(restore))
     excluded_agents = describe_exclusions(excluded_agent_reasons(model, count=1, now=now))
     yield (
@@ -115,7 +115,7 @@ def _fetching_reasons(model: Model, restore: Restore, _now: float) -> Iterator[R
 
 
 def _seeding_reasons(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
-    """Yield what the restored member must still show, and what keeps it from being discarded."""
+    """Yield which check the restored member has yet to pass, and why it is not discarded yet."""
     yield Reason(
         Code.WAITING_FOR_RESTORED, member=_seed_name(model), **_chosen_point_fields(restore)
     )
@@ -155,14 +155,14 @@ def describe_restore(restore: CompletedRestore) -> str:
 
 
 def _describe_restore_action(restore: CompletedRestore) -> str:
-    """Say from which backup the cluster was restored, and why."""
-    origin = f"from {restore.source} of {iso(restore.taken_at)}"
+    """Return a phrase such as "restored from BACKUP of TIME, at an operator's request"."""
+    source_text = f"from {restore.source} of {iso(restore.taken_at)}"
     if restore.details.point_in_time:
-        origin = (
+        source_text = (
             f"to revision {restore.revision} as of {iso(restore.taken_at)}, from {restore.source}"
         )
     cause = "at an operator's request" if restore.by_operator else f"because {restore.why}"
-    return f"restored {origin}, {cause}"
+    return f"restored {source_text}, {cause}"
 
 
 def _describe_restore_data(restore: CompletedRestore) -> str:
@@ -240,8 +240,8 @@ def _unfinished_restore_json(restore: Restore) -> dict[str, Any]:
 
 
 def _restore_json(record: Record, restore: CompletedRestore) -> dict[str, Any]:
-    """Describe a successful restore for the API, which shows its details as part of `why`."""
-    # `former` says whether the old cluster was closed.  It is "" if that does not apply.
+    """Describe a successful restore for the API.  The field `details` is merged into `why`."""
+    # `former` says whether the old cluster was closed to writes, or is "" if that does not apply.
     omitted = ("details",) if restore.former else ("details", "former")
     return {
         **asdict(restore, filter=lambda field, _: field.name not in omitted),
@@ -339,7 +339,7 @@ def restore_result(restored: CompletedRestore) -> HistoryEntry:
     """Return the history entry for a successful restore."""
     about = {"repair": _describe_restore_action(restored), "data": _describe_restore_data(restored)}
     text = describe_restore(restored)
-    # Only the restore of a cluster that was closed first is known to have every write.
+    # A restore is known to have every write only if the old cluster was first closed to writes.
     may_lack_writes = restored.former != CLOSED
     return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=may_lack_writes, about=about)
 

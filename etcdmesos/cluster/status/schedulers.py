@@ -32,20 +32,21 @@ def _setting_differences(scheduler: Contender, active: Contender) -> Iterator[di
     A setting that only one of their versions has does not count as a difference.
     """
     for name, value in sorted(scheduler.settings.items()):
-        expected = active.settings.get(name, value)
-        if value == expected:
+        active_value = active.settings.get(name, value)
+        if value == active_value:
             continue
         text = (
-            f"has -{name}={value} (active: {expected or 'not set'})" if value else f"lacks -{name}"
+            f"has -{name}={value} (active: {active_value or 'not set'})"
+            if value
+            else f"lacks -{name}"
         )
-        yield {"setting": name, "value": value, "active_value": expected, "text": text}
+        yield {"setting": name, "value": value, "active_value": active_value, "text": text}
 
 
 def scheduler_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield history entries for standbys that have stopped, and for weakened protections.
+    """Yield history entries for standbys that have stopped, and for weaker data protection.
 
-    Protections are weakened if this scheduler lacks flags that protected the data under an earlier
-    scheduler, such as those for backups.
+    Protection is weaker if this scheduler lacks backup or reseed flags that an earlier one had.
     """
     if not after.may_change_record:
         return

@@ -23,9 +23,9 @@ def not_started_reason(
     `status` belongs to the member's task, which is staging or starting.  It is None if Mesos has
     not reported on the task.
     """
-    complaint = status.health_problem if status is not None else ""
+    task_problem = status.health_problem if status is not None else ""
     details: dict[str, tuple[Reason, ...]] = {}
-    if not complaint:  # a problem that the task itself reports is better than a guess
+    if not task_problem:  # a problem that the task itself reports is better than a guess
         likeliest_cause = next(_delay_causes(model, member, status, now), None)
         if likeliest_cause is not None:
             details["because"] = (likeliest_cause,)
@@ -33,7 +33,7 @@ def not_started_reason(
         return Reason(Code.MEMBER_NOT_REPORTED, member=member.name, **details)
     if status.state is TaskState.STAGING:
         return Reason(Code.MEMBER_LAUNCHING, member=member.name, **details)
-    return Reason(Code.MEMBER_STARTING, member=member.name, said=complaint, **details)
+    return Reason(Code.MEMBER_STARTING, member=member.name, said=task_problem, **details)
 
 
 def names_delay_cause(reason: Reason) -> bool:

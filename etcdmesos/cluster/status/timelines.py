@@ -26,34 +26,34 @@ def earlier_cluster_warnings(model: Model) -> Iterator[Reason]:
         if (blocker := earlier_backups_blocker(model)) is not None:
             yield blocker
         return
-    own_origin = origin_of(record.framework_id)
+    own_framework = origin_of(record.framework_id)
     # The backup target is read before a bootstrap.  `origin_flag` is -restore-from or -adopt.
     started_empty = model.endings.reading_since is not None and not model.settings.origin_flag
-    for backup in model.endings.unended:  # the newest backup of each such cluster
-        # An origin identifies a framework.  A backup is related if it is this cluster's own, or if
-        # one of the two clusters was restored from the other.
-        origin = origin_in(backup.name)
+    for backup in model.endings.unended:  # the newest backup of each cluster never uninstalled
+        # Frameworks are compared by the hash of their ID.  A backup is related if it is this
+        # cluster's own, or if one of the two clusters was restored from the other.
+        framework = origin_in(backup.name)
         restored_from = origin_in(backup.restored_from)
-        related = own_origin in (origin, restored_from) or origin == origin_in(
+        related = own_framework in (framework, restored_from) or framework == origin_in(
             ancestor_backup(record)
         )
-        # Earlier versions neither named the framework in a backup nor marked an uninstall, so after
-        # an upgrade their backups would raise false alarms.  They count only if this scheduler has
-        # itself started an empty cluster next to them.
+        # Earlier versions left `backup.framework` empty and never marked an uninstall.  To avoid
+        # false alarms after an upgrade, such backups count only if this scheduler has itself
+        # started an empty cluster.
         relevant = backup.framework or started_empty
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 
 
 def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield entries for new warnings about earlier clusters, and for those marked uninstalled."""
+    """Yield history entries when an earlier cluster causes a warning or is marked uninstalled."""
     for reason in _new_warnings(before, after):
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.BACKUP, text=str(reason), warning=True, reason=code)
     # An origin is the hash of a framework ID, which is part of each backup's name.
-    newly_marked_origins = after.endings.marked_origins - before.endings.marked_origins
+    newly_uninstalled = after.endings.marked_origins - before.endings.marked_origins
     for backup in after.endings.unended:
-        if origin_in(backup.name) in newly_marked_origins:
+        if origin_in(backup.name) in newly_uninstalled:
             text = f"marked the cluster of {backup.name} as uninstalled; its backups are kept"
             yield HistoryEntry(kind=HistoryKind.BACKUP, text=text)
 
@@ -61,7 +61,7 @@ def timeline_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 def _new_warnings(before: Model, after: Model) -> Iterator[Reason]:
     """Yield the warnings about earlier clusters that first apply after this step.
 
-    One of them is that a bootstrap has begun although the backup target could not be read.
+    Also warn if a cluster is being started although the backup target could not be read.
     """
     if after.endings is before.endings and after.record is before.record:
         return

@@ -84,7 +84,7 @@ def _security_json(model: Model) -> dict[str, Any]:
     if all(requires_tls):
         tls = "on"
     elif any(requires_tls) or any(member.certified for member in members):
-        tls = "partial"  # a certified member accepts TLS, but does not require it
+        tls = "partial"  # a member with a certificate may accept TLS without requiring it
     else:
         tls = "off"
     # Authentication is known to be off only once etcd has accepted a write and listed its members.

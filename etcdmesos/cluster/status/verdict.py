@@ -49,7 +49,7 @@ def _verdict_text(model: Model, now: float) -> str:
 
 
 def _verdict_explanation(model: Model, now: float) -> str:
-    """Return the second half of the verdict, such as "2 of 3 members up"."""
+    """Return the end of a sentence such as "Clients can write: 2 of 3 members up"."""
     current = availability(model, now)
     if current.state is State.CLOSED:
         return "the cluster is read-only"
@@ -74,7 +74,7 @@ def _verdict_explanation(model: Model, now: float) -> str:
 
 
 def _why_down(model: Model, now: float) -> str:
-    """Return why the cluster commits no writes."""
+    """Return the end of the sentence "Clients cannot write: ...", when nothing is committed."""
     all_voters = voters(model.record)
     if in_progress(model, Operation.RESTORE, now):
         return "a restore is in progress"
@@ -103,7 +103,7 @@ def _why_unknown(model: Model, now: float) -> str:
 
 
 def verdict_history(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
-    """Yield an entry if the verdict has changed.  Incidents and the timeline use these."""
+    """Yield a history entry if the cluster's availability has changed, for example to DOWN."""
     current = after.availability
     if current.state is before.availability.state:
         return

@@ -138,7 +138,7 @@ FIRST_ELECTION_TIMEOUT = 90.0
 def _unconnected_member_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield a warning if a quorum of new members is running but is late in electing a leader.
 
-    The likely cause is that their ports are closed to each other.
+    The likely cause is that they cannot reach each other's ports.
     """
     starting = tuple(
         member.name
@@ -303,8 +303,10 @@ def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[R
     The members' databases fill up together, so one such warning is enough.
     """
     all_findings = findings(model, health, now)
-    repeated = [finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA][1:]
-    return (finding.reason for finding in all_findings if finding not in repeated)
+    extra_warnings = [
+        finding for finding in all_findings if finding.kind is FindingKind.NEAR_QUOTA
+    ][1:]
+    return (finding.reason for finding in all_findings if finding not in extra_warnings)
 
 
 def _membership_blockers(model: Model, now: float) -> Iterator[Reason]:
@@ -362,7 +364,7 @@ def _paused_reasons(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _closed_reasons(model: Model, now: float) -> Iterator[Reason]:
-    """Yield the stage of the closure, followed by anything that is wrong with the members."""
+    """Yield the progress of `close` or `reopen`, then anything that is wrong with the members."""
     health = assess(model, now)
     closure = closure_reason(model, now)
     if closure is not None:
@@ -380,7 +382,7 @@ def _lost_reasons(model: Model, now: float) -> Iterator[Reason]:
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
         blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
-        if blocker != newest_backup_reason(model):  # that one is yielded at the end anyway
+        if blocker != newest_backup_reason(model):  # avoid a duplicate: it is yielded last
             yield blocker
         yield from _resource_shortage_reasons(model)
     yield from stray_kill_blockers(model, now)
