@@ -81,7 +81,8 @@ class Excerpt:
 def excerpts_for_period(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
     """Return the parts of the log that cover `period`, oldest first.
 
-    They come from the framework ID with the hash `origin`, and from those it was restored from.
+    `origin` is the hash of a framework ID.  If its cluster was restored from an earlier ID, the
+    earlier log is included.
     """
     oldest_first: list[Excerpt] = []
     for timeline in repository.lineage(origin):

@@ -58,7 +58,7 @@ class Drill:
 
     @property
     def result(self) -> str:
-        """Describe the result, to follow the backup's name in a sentence."""
+        """Describe the result, to follow the backup's name: "passed its restore drill in ..."."""
         if not self.passed:
             return f"failed its restore drill because it {self.failure}"
         if self.log_matches:

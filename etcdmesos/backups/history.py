@@ -41,7 +41,7 @@ def _join_run(run: Sequence[Extent]) -> Extent:
 
 
 def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
-    """Return the segments that continue a snapshot of `revision` without a gap, merged, or None."""
+    """Return the gapless stretch of the change log that includes `revision`, or None."""
     return next((run for run in merge_extents(extents) if run.after <= revision <= run.last), None)
 
 
@@ -68,7 +68,7 @@ class Window:
         return f"{times} (revisions {self.first} to {self.last})"
 
     def to_json(self) -> dict[str, Any]:
-        """Return the window as the HTTP API shows it, with times rounded inwards to seconds."""
+        """Return this restorable period for the HTTP API, with times rounded inwards to seconds."""
         return {
             "since": iso(min(self.since + 0.999, self.until)),
             "until": iso(self.until),
@@ -86,7 +86,7 @@ class Coverage:
     """
 
     def __init__(self, bases: Iterable[Manifest], extents: Iterable[Extent]) -> None:
-        """`bases` are the backups at which a window may begin."""
+        """`bases` are the backups that a restore may start from; `extents` describe the log."""
         self.runs = merge_extents(extents)
         self._bases = sorted(bases, key=attrgetter("revision"))
         # A backup's date is too late if the clock was ahead then.  It cannot have been taken after
@@ -95,10 +95,10 @@ class Coverage:
         self._dates = list(accumulate(dates, min))[::-1]
 
     def windows(self, extra_extents: Iterable[Extent] = ()) -> Iterator[Window]:
-        """Yield the restorable windows, oldest first, counting `extra_extents` as stored too.
+        """Yield the restorable periods, oldest first, counting `extra_extents` as stored too.
 
-        A run is a series of segments without a gap.  Each run that contains a backup has one
-        window, from its oldest backup to its end.
+        A run is a series of log segments without a gap.  It can be restored from the oldest backup
+        within it to its end.
         """
         for run in merge_extents((*self.runs, *extra_extents)):
             index = bisect_left(self._bases, run.after, key=attrgetter("revision"))
@@ -119,10 +119,10 @@ class Coverage:
 def coverage(
     backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
 ) -> dict[str, Coverage]:
-    """Return the Coverage of each cluster ID, oldest cluster first.
+    """Group the backups and log segments by etcd cluster ID, oldest cluster first.
 
-    `backups` belong to one framework, and `logs` has their segments by backup name.  No window
-    begins at a backup that is named in `failed`, but its segments still count.
+    `backups` belong to one framework, and `logs` has their segments by backup name.  A restore
+    cannot start from a backup that is named in `failed`, but can still use its segments.
     """
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
@@ -141,7 +141,7 @@ _MAX_WINDOWS_SHOWN = 3
 
 
 def describe_windows(windows: Sequence[Window]) -> str:
-    """Describe the newest restorable windows, as a clause for a message."""
+    """Describe the newest restorable periods, to follow "<moment> cannot be restored: "."""
     if not windows:
         return "there is no change log, so only whole backups can be restored"
     shown = " and ".join(map(str, windows[-_MAX_WINDOWS_SHOWN:]))

@@ -25,8 +25,7 @@ def encode(files: Mapping[str, bytes]) -> bytes:
 
 
 def decode(data: bytes) -> dict[str, bytes]:
-    """Return the contents in the index by file name, or {} if it is damaged or of another
-    format."""
+    """Return the index's files by name, or {} if it is damaged or has another format."""
     stream = zlib.decompressobj(_GZIP_WBITS)
     try:
         document = json.loads(stream.decompress(data, MAX_INDEX_BYTES))

@@ -12,7 +12,7 @@ class Installation:
     """The backups and drills of the framework `origin`.  All sequences are newest first."""
 
     def __init__(self, catalogue: Catalogue, origin: str) -> None:
-        """Index the part of `catalogue` that belongs to the framework ID with the hash `origin`."""
+        """Index one framework's backups and drills.  `origin` is the hash of its ID."""
         own_backups = tuple(
             backup for backup in catalogue.backups if origin_in(backup.name) == origin
         )

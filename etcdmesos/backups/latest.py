@@ -36,13 +36,13 @@ class _Candidate:
         return self.last_timeline.ending is Ending.UNINSTALLED
 
     def was_restored_from(self, other: _Candidate) -> bool:
-        """Return whether this installation was restored from a backup of `other`."""
+        """Return whether this framework ID's cluster was restored from a backup of `other`."""
         source_origin = origin_in(self.branch.backup) if self.branch else ""
         return other is not self and source_origin == other.last_timeline.origin
 
 
 def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
-    """Return those of `origins` (hashes of framework IDs) that may have the newest data.
+    """Return the framework IDs that may have the newest data.  `origins` are the IDs' hashes.
 
     Four rules exclude candidates, in order.  A rule that would leave no candidate is ignored.
     """
@@ -74,7 +74,7 @@ def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
 
 
 def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the installation never had a key: it was neither restored nor written to.
+    """Return whether the candidate never had a key: it was neither restored nor written to.
 
     If that is true of all candidates, the one that ran last does not count as empty.
     """
@@ -88,7 +88,7 @@ def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
 
 
 def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the installation is a restored copy that was never used, as in a rehearsal.
+    """Return whether the candidate is a restored copy that was never used, as in a rehearsal.
 
     Such a copy has no writes of its own, and no other candidate was restored from it.  Either it
     was uninstalled again, or its source kept running after the restore.
@@ -103,9 +103,9 @@ def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> 
 
 
 def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the installation has stopped, and one restored from it has taken its place.
+    """Return whether the candidate's cluster has stopped, and a restored copy has replaced it.
 
-    The successor must have all of its data, or else have writes of its own and still be installed.
+    The copy must have all of the data, or else have writes of its own and still be installed.
     """
     for other in candidates:
         restore = other.branch
@@ -131,10 +131,10 @@ def _restored_everything(branch: Branch, source: _Candidate) -> bool:
 
 
 def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
-    """Return whether the candidate was uninstalled, and another one kept running after it.
+    """Return whether the candidate was uninstalled, and another cluster kept running after that.
 
-    The other one counts only if the candidate was restored from it, or if it has writes and is
-    still installed.
+    The other cluster must be the source of the candidate's restore, or else have writes and still
+    be installed.
     """
     ran_later = (other for other in candidates if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(

@@ -142,10 +142,10 @@ class Log:
             yield trusted
 
     def windows(self, unusable: Collection[str] = (), max_backups: int = 0) -> tuple[Window, ...]:
-        """Return the restorable windows, oldest first.
+        """Return the restorable periods, oldest first.
 
-        No window begins at a backup that is named in `unusable`.  `max_backups` limits the search
-        to the newest backups; 0 means all.
+        A restore cannot start from a backup that is named in `unusable`.  `max_backups` limits the
+        search to the newest backups; 0 means all.
         """
         backups, segments = self._with_recent(
             self._folders.newest(max_backups or len(self.backups))
@@ -170,10 +170,10 @@ class Log:
         return max([newest_backup, *map(_end_mark, segments)])
 
     def expected_end(self, after: int) -> int:
-        """Return the revision up to which a restore of a snapshot of `after` must apply the log.
+        """Return how far a restore must replay the log onto a snapshot of revision `after`.
 
-        That is the end of the log, or the start of a gap whose revisions were never stored.  Any
-        other gap means that a segment was lost.  The result then lies beyond that gap, so that the
+        Normally that is the end of the log.  If some revisions were never stored, the replay stops
+        before them.  If a stored segment was lost, the result lies beyond the gap, so that the
         restore fails instead of silently losing writes.
         """
         reachable = self.last_reachable_revision(after)
@@ -196,7 +196,7 @@ class Log:
         return [ref for ref in segments if ref.extent.last == revision]
 
     def closed_at(self, revision: int) -> bool:
-        """Return whether the stored log says that the cluster was closed at `revision`."""
+        """Return whether the stored log says the cluster was closed for a move at `revision`."""
         stored = [extent for extent, folder in self.ending_at(revision) if folder]
         return bool(stored) and max(stored, key=lambda extent: extent.until).closed
 
@@ -268,7 +268,7 @@ class Log:
             after = segment.extent.last
 
     def _late_ttls(self, segment: Segment, segments: list[SegmentRef]) -> Iterator[Ttl]:
-        """Yield the lease TTLs for revisions of `segment` that later `segments` have stored.
+        """Yield the lease TTLs that `segment` lacks, from the later ones among `segments`.
 
         A revision may be stored before etcd has reported the TTLs of its leases.  The search
         includes segments after the moment to restore, and stops once no such TTL is outstanding.
@@ -290,7 +290,7 @@ class Log:
                 return
 
     def _read_first_intact(self, choices: list[SegmentRef], after: int) -> Segment:
-        """Read the first intact segment of `choices`, preferring memory and then the newest end.
+        """Read one intact segment of `choices`: the one in memory, or else the furthest-reaching.
 
         If all are damaged, raise LogBroken with `after` as the last restorable revision.
         """
@@ -325,9 +325,9 @@ class Log:
     def revision_at(self, at: float) -> Mark | None:
         """Return the newest revision that had reached the scheduler by the Unix time `at`.
 
-        The mark's time says until when that revision is known to have been the newest.  It is
-        before `at` if no member answered then.  Return None if no window includes `at`.  Raises
-        LogBroken if the segments that cover `at` are damaged.
+        The result's time says until when that revision is known to have been the newest.  It is
+        before `at` if no member answered then.  Return None if `at` is in no restorable period.
+        Raises LogBroken if the segments that cover `at` are damaged.
         """
         backups, segments = self.by_time(at, at)
         if not any(window.since <= at <= window.until for window in _windows(backups, segments)):
@@ -401,7 +401,7 @@ class Log:
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
     def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
-        """Return the headers of the segments at whose last revision and time no other begins."""
+        """Return the segments that no other one continues, without their revisions."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
         return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)

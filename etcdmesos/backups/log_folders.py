@@ -45,8 +45,7 @@ class LogFolders:
         orphans: Iterable[str],
         list_folders: Callable[[Sequence[str]], Iterable[Iterable[Extent]]],
     ) -> None:
-        """`orphans` are the folders without a backup.  `list_folders` returns each one's
-        extents."""
+        """`orphans` are the folders without a backup.  `list_folders` lists segments."""
         self._backups = sorted(
             backups, key=lambda backup: (backup.revision, backup_name_order(backup.name))
         )

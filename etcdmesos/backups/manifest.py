@@ -56,8 +56,7 @@ def origin_of(framework_id: str) -> str:
 
 
 def make_backup_name(stamp: str, origin: str, generation: int, epoch: int) -> str:
-    """Build a backup's name.  `stamp` is a UTC time such as 20261122T204500Z, so names sort by
-    time."""
+    """Build a backup's name from a UTC time (20261122T204500Z) and the framework ID's hash."""
     name = f"{stamp}-{origin}-g{generation}-e{epoch}"
     if not is_backup_name(name):
         raise ValueError(f"not the name of a backup: {name!r}")
@@ -94,8 +93,7 @@ def generation_in(name: str) -> int:
 
 
 def backup_name_of_file(file: str, suffix: str) -> str:
-    """Return the backup that `file` belongs to, or "" unless it is a backup's name plus
-    `suffix`."""
+    """Return NAME if `file` is a valid backup NAME followed by `suffix`, or else ""."""
     name = file.removesuffix(suffix)
     return name if file.endswith(suffix) and is_backup_name(name) else ""
 
@@ -310,8 +308,9 @@ def is_blank(manifest: Manifest) -> bool:
 def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
     """Return the key that sorts one framework's backups by their data, oldest first.
 
-    A reseeded cluster that no client wrote to has only the data of its seed.  Its backup therefore
-    ranks in the preceding one of `generations`, at the seed's revision.
+    If no client has written since a reseed, the cluster has only the data that it was reseeded
+    from.  Its backup then sorts as that data would: in the previous generation, at the old
+    revision.
     """
     generation = manifest.generation
     revision = manifest.revision

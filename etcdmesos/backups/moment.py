@@ -25,8 +25,7 @@ class Moment:
 
     @property
     def unix_time_hint(self) -> str:
-        """Return a hint to append to an error if the revision looks like a Unix time, or else
-        ""."""
+        """Return a hint to append to an error if the revision looks like a Unix time, or ""."""
         seconds = as_unix_time(self.revision)
         return f"; for the Unix time {iso(seconds)}, write @{seconds}" if seconds else ""
 

@@ -101,7 +101,7 @@ def plan_restore(repository: RepositoryView, request: Request) -> Plan:
 
 
 def latest_origin(repository: RepositoryView, request: Request) -> str:
-    """Return the hash of the framework ID whose backups `latest` means, or "" if there is none.
+    """Return the hash of the framework ID to restore for `latest`, or "" if there is none.
 
     Raises NoSuchBackup if `latest` is ambiguous.
     """
@@ -151,13 +151,13 @@ def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
 def _newest_backup(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
     """Return the backup that `latest` means.  Raises NoSuchBackup if there is none.
 
-    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.  A
-    damaged backup is skipped only if it is in `request.refused`, or writes would be lost unnoticed.
+    Raises DamagedBackup if that backup failed its drill, or if a damaged one may be newer.
+    Skipping it silently would lose writes, so the request must list it in `refused`.
     """
     origin = latest_origin(repository, request)
     base = _newest_of_installation(repository, request, origin, with_log)
     if base is None and not request.origin:
-        # Fall back on the installations that this one was restored from.
+        # Fall back on the earlier framework IDs that this one was restored from.
         fallbacks = (
             _newest_of_installation(repository, request, timeline.origin, with_log)
             for timeline in repository.lineage(origin)
@@ -215,10 +215,10 @@ def _usable_backups(timeline: Timeline, request: Request, with_log: bool) -> lis
 def _stand_in_for_sorting(
     repository: RepositoryView, timeline: Timeline, backup: Manifest
 ) -> Manifest:
-    """Return a manifest that sorts as `backup` together with its change log should.
+    """Return a manifest to sort in place of `backup`, so that its change log counts too.
 
-    A backup that was taken before a new cluster's first write sorts as old data.  If its log has
-    writes, the result is a copy with the log's last revision.  Otherwise it is `backup` itself.
+    A backup from before a new cluster's first write sorts as old data.  If its log has writes,
+    return a copy with the log's last revision.  Otherwise return `backup` itself.
     """
     if not is_blank(backup):
         return backup
@@ -258,8 +258,8 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     end_times = (extent.until for extent, _ in log.ending_at(last_revision))
     end_time = max(end_times, default=base.taken_at)
     closed = log.closed_at(last_revision)
-    # Without later writes, the snapshot is used as it is.  A closed cluster is the exception: its
-    # plan must still say that it was closed, and which users it had last.
+    # Without later writes, the snapshot is used as it is.  The exception is a cluster that was
+    # closed for a move: the plan must still say so, and which users the cluster had last.
     if last_revision == base.revision and not closed:
         return Plan(base=base, log=log, at=max(end_time, base.taken_at))
     end = Mark(last_revision, end_time)
@@ -291,7 +291,7 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
     """Plan a restore to a time or revision.
 
     Raises LogBroken if a lost segment prevents that.  Otherwise, if no timeline has the moment,
-    raises NoSuchBackup with the windows and backups that could be restored instead.
+    raises NoSuchBackup with the periods and backups that could be restored instead.
     """
     if request.source.name:
         base = _backup_by_name(repository, request.source.name)
@@ -330,10 +330,11 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
 def _shared_scopes(
     repository: RepositoryView, origins: list[str], unusable: set[str]
 ) -> list[_SearchScope]:
-    """Return the timelines that are in the history of all these framework IDs, newest first.
+    """Return the timelines to search for a moment, newest first, each with its usable backups.
 
-    `origins` are the hashes of the IDs.  A moment in their common history has the same data,
-    whichever of them `latest` means.  A timeline is omitted if all its backups are in `unusable`.
+    `origins` are the hashes of the framework IDs that `latest` may mean.  Only their common history
+    is searched, because there the choice of ID makes no difference.  For example, if B was restored
+    from A at noon, that is A's history until noon.  Backups named in `unusable` are left out.
     """
     if not origins:
         return []
@@ -348,7 +349,7 @@ def _shared_scopes(
 
 
 def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
-    """Plan a restore to a time, or return None if no timeline has that time.
+    """Plan a restore to a time, or return None if no timeline in `scopes` has that time.
 
     Two timelines have the same time only if a clock has jumped, and then the newer one is used.
     Raises NoSuchBackup if the time is ambiguous within a timeline.
@@ -369,7 +370,7 @@ def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None
 
 
 def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
-    """Plan a restore to a revision, or return None if no timeline has that revision."""
+    """Plan a restore to a revision, or return None if no timeline in `scopes` has it."""
     match = _choose_base(scopes, moment.revision)
     if match is None:
         return None
@@ -378,8 +379,8 @@ def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | 
     # The time is 0 if the log lacks the revision.  The backup's date is then used instead.
     written_at = mark.at or base.taken_at
     # A cluster may have kept running after it was copied.  The copy never had those later writes.
-    in_scope = written_at <= scope.until
-    return _exact_plan(base, scope.log, mark, moment) if in_scope else None
+    written_before_copy = written_at <= scope.until
+    return _exact_plan(base, scope.log, mark, moment) if written_before_copy else None
 
 
 def _choose_base(
@@ -387,9 +388,10 @@ def _choose_base(
 ) -> tuple[_SearchScope, Manifest] | None:
     """Choose the timeline and the backup from which to restore `revision`, or return None.
 
-    In the newest timeline that had the revision, prefer the nearest older backup whose log leads to
-    it.  Next is the nearest newer backup, whose history may still have it.  Last is the older
-    backup despite its gap, so that the restore fails with an error that names the gap.
+    Use the newest timeline that had the revision.  Prefer its nearest older backup, if the log
+    leads from there to the revision.  If the log has a gap, use the nearest newer backup, whose
+    history may still have the revision.  Without one, use the older backup, so that the restore
+    fails and names the gap.
 
     If no timeline qualifies, choose the nearest newer backup of any timeline.
     """
@@ -461,7 +463,7 @@ def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> 
 def _ambiguous_error(
     repository: RepositoryView, request: Request, origins: Sequence[str]
 ) -> NoSuchBackup:
-    """Return the error for a `latest` that may mean several framework IDs, with a backup of each.
+    """Return the error that `latest` is ambiguous, which suggests a backup of each framework ID.
 
     `origins` are the hashes of those IDs.
     """
@@ -473,7 +475,7 @@ def _ambiguous_error(
 
 
 def _no_backup_error(repository: RepositoryView, request: Request) -> NoSuchBackup:
-    """Return the error for a request without a usable backup, with other frameworks' backups."""
+    """Return the error that no backup is usable.  It may suggest other frameworks' backups."""
     if request.refused:
         return NoSuchBackup(f"there is no backup before {request.refused[-1]}")
     if candidates := _suggest_backups(repository, repository.timelines, moment=None):
@@ -483,7 +485,7 @@ def _no_backup_error(repository: RepositoryView, request: Request) -> NoSuchBack
 
 
 def _naming_advice(request: Request) -> str:
-    """Return the advice to name a backup, and how to include its log if the request wanted that."""
+    """Return the advice in "latest is ambiguous; <advice>: <list of backups>"."""
     wants_log = request.with_log and request.source.at is None
     log_hint = ", with -at=end or -restore-at=end for its change log" if wants_log else ""
     return f"name one of these backups{log_hint}"

@@ -23,8 +23,8 @@ BEFORE_REPEATED_RESTORE = "before repeated restore"
 def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
     """Return the fields `reason` and `undo` that a list of backups shows for `manifest`.
 
-    `undo` says whether restoring the backup undoes a restore.  Earlier versions stored no reason,
-    so their undo backups are recognised by `undo_backups`, the names in the scheduler's record.
+    `undo` says whether the backup has the data that a restore replaced.  Earlier versions stored no
+    reason in the manifest, so `undo_backups` lists such backups from the scheduler's record.
     """
     if not manifest.reason:
         if manifest.leftover:

@@ -50,7 +50,7 @@ class RepositoryView:
     ) -> None:
         """`recent` is the part of the change log in the scheduler's memory.
 
-        Stored segments that `suspect` covers are skipped, as if the target had marked them already.
+        `suspect` lists ranges that may be corrupt.  Stored segments in those ranges are skipped.
         """
         self.catalogue = catalogue
         self.timelines = timelines(catalogue)
@@ -68,9 +68,9 @@ class RepositoryView:
     def lineage(self, origin: str) -> dict[Timeline, float]:
         """Return the timelines of one framework ID and of its ancestors, newest first.
 
-        `origin` is the hash of that ID.  An ancestor is an earlier ID of the same framework name
-        that it was restored from, directly or not.  An ancestor may have kept running after the
-        restore, so each timeline maps to the Unix time until which it is part of this history.
+        `origin` is the hash of that ID.  If B was restored from A under the same framework name, A
+        and its ancestors are B's ancestors.  A may have kept running after the restore, so each
+        timeline maps to the Unix time until which it is part of B's history.
         """
         valid_until: dict[Timeline, float] = {}
         current = self.timelines_of(origin)
@@ -123,12 +123,12 @@ class RepositoryView:
         return Log(cluster_id, (), orphans, self._segments, self._recent, self._suspect)
 
     def windows(self, timeline: Timeline) -> tuple[Window, ...]:
-        """Return the timeline's restorable windows, oldest first.  This lists its whole log."""
+        """Return the timeline's restorable periods, oldest first.  This lists its whole log."""
         return self.log(timeline).windows(self.failed)
 
     @cached_property
     def _orphans(self) -> dict[tuple[str, int], list[str]]:
-        """Return the folders whose backups are missing or damaged, by origin and generation."""
+        """Return the log folders without an intact backup, by framework ID hash and generation."""
         catalogue = self.catalogue
         orphans = dict[tuple[str, int], list[str]]()
         names = {*self._segments.folders(), *catalogue.broken, *dict(catalogue.unfinished)}

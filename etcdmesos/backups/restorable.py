@@ -29,8 +29,8 @@ def key_fault(
 ) -> Fault | None:
     """Return why the encryption of `backup` does not fit the configuration, or None if it does.
 
-    `recipients` are the public keys for new backups.  `own_keys` are the public keys whose private
-    keys the scheduler has, or None if it is not meant to decrypt.
+    `recipients` are the public keys for new backups.  `own_keys` are the public halves of the
+    scheduler's private keys, or None if the scheduler is not meant to decrypt.
     """
     used_keys = set(backup.public_keys)
     if recipients and not used_keys:

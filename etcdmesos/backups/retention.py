@@ -129,15 +129,15 @@ def _parse_rule(text: str) -> tuple[str, float]:
 def expired(
     catalogue: Catalogue, keep: Keep, origin: str, max_gap: float = math.inf, interval: float = 0.0
 ) -> tuple[str, ...]:
-    """Return the names of the backups of the framework `origin` that may be deleted, oldest first.
+    """Return the names of one framework's backups that may be deleted, oldest first.
 
-    `interval` is the number of seconds between two scheduled backups.  A gap between two backups
-    adds at most `max_gap` seconds to their age, because a longer one means that a clock jumped or
-    that no backups were taken.
+    `origin` is the hash of the framework ID.  `interval` is the number of seconds between scheduled
+    backups.  A gap between two backups adds at most `max_gap` seconds to their age, because a
+    longer one means that a clock jumped or that no backups were taken.
 
     Regardless of `keep`, each recent generation keeps its newest backup, and its newest one that
-    was taken with a quorum.  A backup that failed its drill does not stand in for these.  The last
-    backup that passed a drill is kept too, and everything younger than an hour.  A snapshot without
+    was taken with a quorum.  If one of these failed its drill, the next older one is kept too.  So
+    is the last backup that passed a drill, and everything younger than an hour.  A snapshot without
     a manifest is deleted only if it is older than the restorable period, which may need its log.
     """
     including_former_members = newest_first(
@@ -181,8 +181,9 @@ def _expired_unfinished(
 ) -> list[tuple[float, str]]:
     """Return the start time and name of each snapshot without a manifest that may be deleted.
 
-    `backups` are the complete backups of the framework `origin`.  `period` are those that must stay
-    restorable, newest first.  They may need the change log in an unfinished snapshot's folder.
+    `origin` is the hash of the framework ID, and `backups` are its complete backups.  `period` has
+    the backups that must stay restorable, newest first.  Restoring them may need the change log in
+    the folder of an unfinished snapshot.
     """
     period_start = min(backup.taken_at for backup in period)
     # Segments that were stored during the period's first backup may be only in the folder before.
@@ -202,11 +203,11 @@ def _expired_unfinished(
 def _needed_for_period(
     backups: tuple[Manifest, ...], catalogue: Catalogue, keep: Keep, max_gap: float, interval: float
 ) -> tuple[Manifest, ...]:
-    """Return the backups that the restorable period needs, newest first.
+    """Return the backups needed to restore the whole period that `keep` promises, newest first.
 
-    They end with the first usable snapshot that satisfies both the age and the count of `keep`.  A
-    backup that is less than `interval` older than the next adds only that fraction to the count, so
-    extra backups never shorten the period.
+    The last is the newest usable snapshot that satisfies both the age and the count of `keep`.  The
+    count is measured in scheduled intervals: a backup half an `interval` before the next counts as
+    one half.  So extra backups never shorten the period.
     """
     backups = tuple(
         sorted(
@@ -272,7 +273,7 @@ def _last_of_generations(backups: tuple[Manifest, ...]) -> set[str]:
 
 
 def _last_passed_drills(usable: tuple[Manifest, ...], drills: Mapping[str, Drill]) -> set[str]:
-    """Return the newest backup that passed a drill, and the newest that also had its hash compared.
+    """Return the newest backup that passed any drill, and the newest that passed a hash check.
 
     `usable` are the backups that have not failed a drill, newest first.
     """

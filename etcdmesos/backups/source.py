@@ -152,5 +152,5 @@ BROKEN_BACKUP_REASON = (
 
 
 def names_from_addresses(refused: Iterable[str]) -> tuple[str, ...]:
-    """Reduce the addresses of backups and segments to the names that `Request.refused` takes."""
+    """Return the last part of each backup's or segment's URL, without the snapshot suffix."""
     return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT_SUFFIX) for address in refused)

@@ -49,19 +49,21 @@ class Timeline:
 
     @property
     def name(self) -> str:
-        """Return the origin and generation, as they appear in the names of its backups."""
+        """Return the framework ID's hash and the generation, as in the names of its backups."""
         return f"{self.origin}-g{self.generation}"
 
     def summary(self) -> str:
-        """Name the timeline's framework and say how the timeline ended, for a message."""
+        """Return a phrase for a message, such as "framework etcd, uninstalled"."""
         ending = self.ending.value if self.ending else "not ended"
         return f"framework {printable(self.owner) or 'unknown'}, {ending}"
 
     def to_json(self, windows: Sequence[Window] = ()) -> dict[str, Any]:
-        """Return the timeline as the HTTP API shows it, with those of `windows` that are its
-        own."""
+        """Describe this etcd cluster's series of backups for the HTTP API.
+
+        `windows` are the restorable periods of all clusters.  Only this cluster's are shown.
+        """
         own_windows = [window for window in windows if window.cluster_id == self.cluster_id]
-        # Only the change log shows that a cluster was closed, so `self.ending` never says so.
+        # Only the change log, not `self.ending`, shows that a cluster was closed for a move.
         closed = self.ending is None and bool(own_windows) and own_windows[-1].closed
         timeline = evolve(self, ending=Ending.CLOSED) if closed else self
         text = f"timeline {self.name}: {timeline.summary()}, backups: {len(self.backups)}"
@@ -135,9 +137,9 @@ def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> 
 def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
     """Return the reseed or restore that the timeline with these backups began with, if any.
 
-    `oldest` says whether it is the oldest remaining timeline of its framework ID.  That one reports
-    the other framework's backup that the data came from.  Otherwise this link would be lost once
-    the timeline that began with that restore is deleted.
+    `oldest` says whether this is the oldest remaining timeline of its framework ID.  If the data
+    once came from another framework's backup, the oldest timeline reports that backup.  So the link
+    survives when the timeline that began with the restore is deleted.
     """
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
@@ -149,10 +151,9 @@ def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
 def _successors(
     timeline: Timeline, all_timelines: Iterable[Timeline]
 ) -> list[tuple[Timeline, Branch]]:
-    """Return the timelines that began with a restore from the framework ID of `timeline`.
+    """Return the timelines that were restored from the framework ID of `timeline`.
 
-    Only those with another ID and the same framework name count.  Each comes with the branch that
-    describes its restore.
+    They must have the same framework name, but another ID.  Each is paired with its restore.
     """
     return [
         (other, other.branch)
@@ -167,7 +168,7 @@ def _successors(
 def _ending(
     timeline: Timeline, all_timelines: Sequence[Timeline], catalogue: Catalogue
 ) -> Ending | None:
-    """Return how `timeline` ended, or None if its cluster may still be running."""
+    """Return whether the cluster was replaced or uninstalled, or None if it may still run."""
     # Only the newest timeline of a framework ID, which is listed first, can still be running.
     newest = next(other for other in all_timelines if other.origin == timeline.origin)
     if timeline is not newest:

@@ -14,7 +14,7 @@ MAX_SKEW_SECONDS = 5.0
 
 
 def final_extents(extents: Collection[Extent]) -> set[Extent]:
-    """Return the segments at whose last revision and time no other segment begins.
+    """Return the log segments that no other segment continues, in both revision and time.
 
     If such a segment reports a jump of the system clock, no later segment shows that the clock
     jumped back.  It is then unknown whether the time before or after the jump was right.

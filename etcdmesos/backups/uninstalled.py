@@ -39,7 +39,7 @@ def marked_origins(files: Collection[str]) -> frozenset[str]:
 
 
 def _newest_name(files: Iterable[str], suffix: str, origin: str) -> str:
-    """Return the newest backup name of `origin` that has a file with `suffix`, or ""."""
+    """Return the newest backup with a `suffix` file of the framework ID hash `origin`, or ""."""
     newest = ""
     for file in files:
         if f"-{origin}-" not in file:

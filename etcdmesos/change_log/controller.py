@@ -53,10 +53,10 @@ MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
 
 
 def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
-    """Return why the change log cannot continue from its backup (`base`), or "" if it can.
+    """Return why the change log needs a new backup to continue from, or "" if it does not.
 
-    With `closing`, answer as if the cluster were closed.  A closed cluster needs a backup whose
-    users are known, and the length of its log does not matter.
+    With `closing`, answer as if the cluster were closed for a move to another data centre.  Then
+    the backup's users must be known, and the length of the log does not matter.
     """
     tail = follower.tail
     if tail is None or follower.base is None:
@@ -82,9 +82,10 @@ def new_backup_reason(follower: Follower, *, closing: bool = False) -> str:
 
 
 def is_marked_closed(follower: Follower, revision: int) -> bool:
-    """Return whether the log at the target is complete, and marked as closed at `revision`.
+    """Return whether the stored log is complete, and says that writes stopped at `revision`.
 
-    The newest backup and its log then restore the closed cluster exactly, including its users.
+    The cluster was closed for a move.  The newest backup and its log then restore it exactly,
+    including its users.
     """
     stored_segments = follower.run
     tail = follower.tail
@@ -100,7 +101,7 @@ def is_marked_closed(follower: Follower, revision: int) -> bool:
 
 
 def expire_reads(follower: Follower) -> Follower:
-    """Forget that etcd was read since the cluster was closed, so that it must be read again.
+    """Require a new read of etcd's users in a cluster that is closed for a move.
 
     Closing stops writes but not changes to etcd's users, so an earlier read may be out of date.
     """
@@ -108,7 +109,10 @@ def expire_reads(follower: Follower) -> Follower:
 
 
 def closed_mark_removed(follower: Follower) -> bool:
-    """Return whether the newest stored segment has no closed mark, and no mark can still arrive."""
+    """Return whether the stored log no longer says that the cluster is closed for a move.
+
+    The result is False while an upload with that mark may still arrive at the target.
+    """
     situation = follower.situation
     follows_newest_backup = follower.base is not None and follower.base == situation.base
     still_closed = bool(situation.closed_at)
@@ -120,7 +124,7 @@ def closed_mark_removed(follower: Follower) -> bool:
 
 
 def _should_mark_closed(model: Follower, tail: TailState) -> bool:
-    """Return whether the next segment must be marked as closed.
+    """Return whether the next segment must say that the cluster is closed for a move.
 
     The revisions in memory (`tail`) must end at the closed cluster's last revision, and its users
     and lease TTLs must have been read.  A mark that an earlier scheduler stored is kept, even if no
@@ -160,7 +164,7 @@ def former_log_finished(context: Context) -> bool:
 def tail_is_suspect(context: Context) -> bool:
     """Return whether the revisions in memory may be from a corrupt member.
 
-    That is so if the scheduler reports a suspect part of the log that has not been discarded yet.
+    The scheduler lists the suspect ranges of the log.  Memory must be emptied once for each range.
     """
     return not set(context.model.situation.suspect) <= set(context.model.discarded)
 
@@ -171,7 +175,7 @@ def tail_discarded(context: Context) -> bool:
 
 
 def has_newer_backup(context: Context) -> bool:
-    """Return whether there is a newer backup than the one whose folder receives the segments."""
+    """Return whether new segments still go to the folder of a backup that is not the newest."""
     newest_backup = context.model.situation.base
     return newest_backup is not None and newest_backup != context.model.base
 
@@ -237,7 +241,7 @@ def start_following(context: Context) -> Context:
 def handle_changes_read(context: Context) -> Context:
     """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    # A read shows a closed cluster's final users only if it began after the cluster was closed.
+    # If the cluster is closed for a move, only a read that began afterwards has its final users.
     closed_revision_at_start = context.model.reading_closed_at
     return context.update(
         read_at=context.now, missed=False, read_failure="", read_closed_at=closed_revision_at_start
@@ -264,9 +268,9 @@ def handle_read_failure(context: Context) -> Context:
 
 
 def _with_tail(context: Context, tail: TailState) -> Context:
-    """Record which revisions are in memory (`tail`), and since when some have been unstored.
+    """Record which revisions are in memory (`tail`), and since when some have awaited upload.
 
-    If the stored log has all of them, also record that it is complete as of now.
+    If the backup target has all of them, also record that the log is complete as of now.
     """
     model = context.model
     unstored_since = context.now if model.unstored_since is None else model.unstored_since
@@ -291,8 +295,8 @@ def handle_log_opened(context: Context) -> Context:
     older = {**model.logs, **event.logs}
     runs = older.pop(base.name, ())
     watched_users = model.tail.users if model.tail is not None else None
-    # After a part of the log became suspect, the first folder to be opened is not enough.  Only a
-    # backup that replaces that one counts as new.
+    # A log that may be corrupt needs a new backup.  The first folder that is opened afterwards
+    # does not count as one; only the next does.
     still_needs_backup = model.needs_new_base and model.base is None
     return context.update(
         base=base,
@@ -444,8 +448,8 @@ def store_segment(context: Context) -> Context:
     tail = context.model.tail
     if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
         return context
-    # A restart of the watch replaces the revisions in memory, so wait for it.  While a replaced
-    # cluster's log is being finished, there is no such restart to wait for.
+    # A restart of the watch replaces the revisions in memory, so wait for it.  In the phase
+    # "finishing", a reseed or restore has replaced the cluster, and its watch never restarts.
     if model.phase != "finishing" and _watch_is_restarting(model):
         return context
     closed = _should_mark_closed(model, tail)
@@ -457,8 +461,8 @@ def store_segment(context: Context) -> Context:
     if context.now < due_at:
         return context.wake_by(due_at)
     command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    # A store that fails may still reach the target.  So if this one changes the closed mark, the
-    # mark is unknown until a store succeeds.
+    # A store that fails may still reach the target.  So if this one changes whether the log says
+    # "closed for a move", that is unknown until a store succeeds.
     marked_meanwhile = closed if model.marked is closed else None
     return context.update(store_requested_at=context.now, marked=marked_meanwhile).ask(command)
 
@@ -466,7 +470,7 @@ def store_segment(context: Context) -> Context:
 def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
     """Return when the next segment is due, or None if there is nothing to store.
 
-    `closed` says whether that segment would be marked as closed.
+    `closed` says whether that segment would mark the cluster as closed for a move.
     """
     situation = model.situation
     runs = model.runs
@@ -484,15 +488,17 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     mark_is_correct = stored_as_closed == closed and model.marked == closed
     if tail.last >= runs[-1].last and not mark_is_correct:
         return now
-    not_reading = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
+    watch_is_down = (
+        situation.member is None or bool(model.read_failure) or model.phase == "finishing"
+    )
     if model.unstored_since is not None:
-        urgent = not_reading or tail.unstored_bytes >= SEGMENT_BYTES
+        urgent = watch_is_down or tail.unstored_bytes >= SEGMENT_BYTES
         return now if urgent else model.unstored_since + STORE_DELAY_SHARE * situation.interval
     if closed:
         return None
-    # An empty segment extends the restorable window of an idle cluster.
+    # An empty segment extends the restorable period of an idle cluster.
     idle_seconds = tail.until - (model.stored_until or runs[-1].until)
-    max_idle_seconds = situation.interval if not_reading else IDLE_SEGMENT_SECONDS
+    max_idle_seconds = situation.interval if watch_is_down else IDLE_SEGMENT_SECONDS
     return now if idle_seconds >= max_idle_seconds else None
 
 
@@ -510,7 +516,7 @@ def request_backup(context: Context) -> Context:
         return context
     requested_recently = context.now < model.requested_at + 2 * MAX_REQUEST_DELAY_SECONDS
     requests = model.requests if requested_recently else 0
-    # The delay does not grow for a closed cluster, because its clients are waiting.
+    # The delay does not grow while the cluster is closed for a move, because clients are waiting.
     max_delay = (
         MIN_REQUEST_DELAY_SECONDS if model.situation.closed_at else MAX_REQUEST_DELAY_SECONDS
     )

@@ -274,7 +274,7 @@ class Follower(Stateful):
 
     @property
     def logs(self) -> Mapping[str, tuple[Extent, ...]]:
-        """Return the known segments of each backup, merged where they have no gap, by its name."""
+        """Return the known gapless stretches of the change log, by the name of their backup."""
         return self.older if self.base is None else {**self.older, self.base.name: self.runs}
 
     def with_older_logs(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
@@ -299,8 +299,8 @@ class Follower(Stateful):
     def with_lost_segments(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
         """Return a copy that knows that the target has lost segments of the current backup.
 
-        A check expected the segments that `stored` covers, but found only those in `remains`.
-        Segments that were stored after the check began still count.
+        A listing of the target should have shown the segments in `stored`, but showed only
+        `remains`.  Segments that were stored after the listing began still count.
         """
         stored_later = [
             run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)

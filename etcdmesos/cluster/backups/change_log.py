@@ -39,7 +39,7 @@ def plan_change_log(context: Context) -> Context:
         return context
     cluster_may_have_data = model.record.served
     if model.phase == "recovering" and cluster_may_have_data:
-        # Segments go into the newest backup's folder, so the list of backups is needed already.
+        # Segments go into the newest backup's folder, so list the backups even during recovery.
         context = plan_catalogue_read(context)
     context = _plan_follower(context)
     context = _plan_saving_hash(context)
@@ -100,7 +100,8 @@ def forward_to_follower(context: Context, _command: Command | None = None) -> Co
 def _note_caught_up(context: Context) -> Context:
     """Remember that the change log's watch has reached a serving member's newest revision.
 
-    This holds only for the current scheduler epoch and cluster, so those are what is remembered.
+    The scheduler's epoch and the cluster ID are stored, so that a failover or reseed invalidates
+    it.
     """
     model = context.model
     follower = model.follower
@@ -179,7 +180,7 @@ def _member_to_watch(model: Model, leader: str) -> MemberToWatch | None:
 
 
 def restorable_windows(model: Model) -> tuple[Window, ...]:
-    """Return the windows of time to which this framework's backups can restore, oldest first."""
+    """Return the periods that this framework's backups and change log can restore, oldest first."""
     follower = model.follower
     windows = []
     for cluster_id, coverage in older_logs(model).items():

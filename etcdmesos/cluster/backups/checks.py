@@ -46,7 +46,7 @@ MAX_REPAIR_BACKUPS = 2
 
 
 def plan_checks(context: Context) -> Context:
-    """Start a check of the newest backup and of one older backup, if a check is due."""
+    """Check that the newest backup and one older backup are still restorable, when that is due."""
     model, follower = context.model, context.model.follower
     if model.backups.catalogue is None:
         return context
@@ -54,8 +54,8 @@ def plan_checks(context: Context) -> Context:
         return context.wake_by(model.checks.due_at)
     newest = next(backups_with_quorum(model), None)
     if newest is None and model.phase != "closed" and not model.checks.lost:
-        # The first backup is due anyway.  That is not so in a closed cluster, which takes no
-        # scheduled backups, or if the target has lost the newest backup.
+        # The first backup is due anyway.  A check must request it only if the cluster is closed
+        # for a move, which stops scheduled backups, or if the target has lost the newest backup.
         return context
     if _check_must_wait(model, context.now):
         return context
@@ -74,7 +74,7 @@ def plan_checks(context: Context) -> Context:
 
 
 def _check_must_wait(model: Model, now: float) -> bool:
-    """Return whether a check must wait, because the target is in use or the cluster is down.
+    """Return whether checking the backups must wait: the target is busy, or the cluster down.
 
     It also waits until log segments that may come from a corrupt member are marked at the target.
     """
@@ -84,7 +84,7 @@ def _check_must_wait(model: Model, now: float) -> bool:
 
 
 def handle_restorable_checked(context: Context) -> Context:
-    """Apply the result of a check, unless this scheduler has changed the target since it began."""
+    """Apply a check of the stored backups, unless this scheduler has changed them meanwhile."""
     event = event_of(context, RestorableChecked)
     check = context.ended
     model = context.model
@@ -104,8 +104,8 @@ def handle_restorable_checked(context: Context) -> Context:
     if fault:
         return _report_fault(context, fault)
     if not target_has_protections(context.model):
-        # A rebuilt record takes its encryption keys, retention and reseed policy from the
-        # manifests, which lack the current ones.
+        # The manifests lack the current encryption keys, retention or reseed policy.  A lost record
+        # is rebuilt from the manifests, so take a new backup.
         context = ask_for_backup(context, FOR_PROTECTIONS)
     return _update_checks(context, fault="", repairs=0)
 
@@ -113,7 +113,7 @@ def handle_restorable_checked(context: Context) -> Context:
 def _update_follower_logs(
     context: Context, check: CheckRestorable, event: RestorableChecked
 ) -> Context:
-    """Tell the change log's state machine which segments the check found, and which are lost."""
+    """Tell the change log's writer which segments were found at the target, and which are lost."""
     follower = context.model.follower
     known_logs = follower.older
     if any(name in known_logs and known_logs[name] != runs for name, runs in event.logs.items()):
@@ -184,7 +184,7 @@ def _report_fault(context: Context, fault: Fault) -> Context:
 
 
 def recheck_after_new_backup(context: Context) -> Context:
-    """If a new backup replaces one with a fault, clear the fault and check both backups now."""
+    """If the previous backup had a fault, clear it, and check that backup and the new one now."""
     view = context.model.checks
     if not view.fault:
         return context
@@ -195,7 +195,7 @@ def recheck_after_new_backup(context: Context) -> Context:
 
 
 def handle_check_failure(context: Context, _command: Command) -> Context:
-    """Count a check that could not be run, and retry soon.  It does not show that data is lost."""
+    """Count a failure to check the stored backups, and retry soon.  They may be intact."""
     failures = context.model.checks.failures + 1
     failure = getattr(context.event, "reason", "")
     return _update_checks(
@@ -204,7 +204,7 @@ def handle_check_failure(context: Context, _command: Command) -> Context:
 
 
 def backup_check_problem(model: Model) -> Reason | None:
-    """Return a reason if the last check found a fault or checks keep failing, or else None."""
+    """Return a reason if the stored backups have a fault or cannot be checked, or else None."""
     view = model.checks
     if view.fault:
         return Reason(Code.BACKUP_CHECK_FAILED, said=view.fault)

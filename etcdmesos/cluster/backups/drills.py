@@ -50,8 +50,7 @@ def plan_drills(context: Context) -> Context:
 
 
 def _backup_to_drill(model: Model) -> Manifest | None:
-    """Return the current cluster's newest backup, or None if there is none or it has had a
-    drill."""
+    """Return the current cluster's newest backup if it has had no restore drill, or else None."""
     newest = next(iter(current_backups(model)), None)
     return None if newest is None or newest.name in drills(model) else newest
 
@@ -71,15 +70,15 @@ def _next_drill_at(model: Model, interval: float, now: float) -> float:
 
 
 def last_drill(model: Model) -> Drill | None:
-    """Return the drill of the newest backup that has had one, among this framework's backups."""
+    """Return the result of this framework's latest restore drill, by backup order, or None."""
     return installation(model).last_drill
 
 
 def handle_backup_drilled(context: Context) -> Context:
     """Apply the result of a drill, and request a new backup after the first failure in a row.
 
-    If the backup itself was bad, another member is preferred for the next one.  If the change log
-    did not lead to the members' hash, it is saved as suspect, so that restores skip it.
+    If the backup itself was bad, another member is preferred for the next one.  If replaying the
+    change log gave another hash than the members had, save that restores must skip that log.
     """
     drill = event_of(context, BackupDrilled).drill
     model = context.model

@@ -44,7 +44,7 @@ def find_unended_timelines(context: Context) -> Context:
 
 
 def handle_endings_read(context: Context) -> Context:
-    """Remember which earlier frameworks were uninstalled or forgotten, as the record store says."""
+    """Remember the IDs (as hashes) of earlier frameworks that were uninstalled or forgotten."""
     return _update_endings(context, ended_origins=event_of(context, e.EndingsRead).origins)
 
 
@@ -82,9 +82,10 @@ def look_for_timelines(context: Context) -> Context:
 
 
 def plan_endings(context: Context) -> Context:
-    """Save which earlier clusters block a bootstrap, because their backups show no uninstall.
+    """Save the backups that block a bootstrap, because their cluster may have been lost.
 
-    If the operator has abandoned such a cluster, mark it as uninstalled at the backup target.
+    `unended` has the newest backup of each cluster that was neither uninstalled nor replaced.  If
+    the operator has abandoned such a cluster, mark it as uninstalled at the backup target.
     """
     model = context.model
     if (blocking := unended_backups(model)) != model.record.unended_backups:
@@ -115,7 +116,7 @@ def end_own_timeline(context: Context) -> tuple[Context, bool]:
 
 
 def _mark_uninstalled(context: Context, origin: str) -> Context:
-    """Store the uninstall marker of the framework ID with the hash `origin`, unless it is done."""
+    """Mark a framework as uninstalled at the target, once.  `origin` is the hash of its ID."""
     marked = origin in context.model.endings.marked_origins
     return context if marked else context.ask(MarkUninstalled(origin=origin))
 

@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
-    """Put a new list of backups into the model, and forget all that refers to unlisted backups.
+    """Put a new list of backups into the model, and drop references to backups that it lacks.
 
     The result of this scheduler's last drill is added, because the target may not have it yet.
     """
@@ -43,9 +43,9 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def save_target_notes(context: Context) -> Context:
-    """Save the name of the newest backup, and the protections in force, in the record.
+    """Save the newest backup's name, the encryption keys, and the retention and reseed policies.
 
-    Protections are the encryption keys, retention and reseed policy that outlast a failover.
+    They go into the record, so that they outlast a failover.
     """
     model = context.model
     if model.backups.catalogue is None or not model.may_change_record:
@@ -53,7 +53,7 @@ def save_target_notes(context: Context) -> Context:
     record = with_protections(model.record, model)
     newest = newest_with_quorum(model)
     newest_changed = newest and newest != notes_of(record).newest_backup
-    # While the target lacks known backups, keep the saved name, which is the evidence of that.
+    # While the target lacks known backups, keep the saved name: it shows that they are missing.
     if newest_changed and not missing_backups(model):
         record = with_notes(record, newest_backup=newest, backups_unknown=False)
     return context if record is model.record else context.update(record=record)
@@ -63,8 +63,8 @@ def with_backup(context: Context, manifest: Manifest) -> Context:
     """Add a backup that was just verified to the catalogue, and save it as the newest one."""
     taken_with_quorum = not manifest.survivor
     if context.model.may_change_record and taken_with_quorum:
-        # Save it even if a wrong clock gave it an earlier name than the saved newest backup.  If
-        # that one is missing from the target, this one replaces it.
+        # Always overwrite the saved name, even if a wrong clock makes the new name sort earlier.
+        # The previous backup then no longer counts as missing if the target has lost it.
         record = context.model.record
         record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)
         context = context.update(record=record)

@@ -59,8 +59,9 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
 def _backup_purpose(model: Model, run: BackupRun) -> str:
     """Return the purpose of the backup `run`, for the manifest's `reason`.
 
-    It is "" for a snapshot taken without quorum and before a restore of some keys, which have their
-    own fields.  A backup that began after a restore asked for one can undo that restore.
+    Return "" if another field gives the purpose: `survivor` (taken without quorum) or
+    `before_restore` (of some keys).  If a pending restore requested a backup before this one began,
+    the purpose is to undo that restore.
     """
     reseed = model.record.reseed
     if run.is_undo and reseed is not None and reseed.point is not None:
@@ -76,15 +77,15 @@ def _backup_purpose(model: Model, run: BackupRun) -> str:
 
 
 def _undo_purpose(model: Model, restore_point: RestorePoint) -> str:
-    """Return the purpose of an undo backup, which depends on whether the restore is a repeat."""
+    """Return "before restore", or "before repeated restore" if this data was restored earlier."""
     repeated = earlier_restore(model.record.restores, restore_point.name, restore_point.revision)
     return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 
 
 def _unchanged_from(record: Record, revision: int) -> int:
-    """Return the revision of the last reseed's snapshot if `revision` has the same data, else 0.
+    """Return the revision before the last reseed if nothing was written since, or else 0.
 
-    That is so if nothing was written since the reseed, which only bumped the revision.
+    A reseed raises the revision by `bump`, so any other `revision` means that a client has written.
     """
     if not record.reseeds:
         return 0

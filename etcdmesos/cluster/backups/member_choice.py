@@ -52,8 +52,8 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
 def minimum_revision(model: Model, state: Assessment) -> int:
     """Return the revision that a backup must reach: the newest that clients may have seen.
 
-    A corrupt member may have reported a revision that the cluster never had.  So if all other
-    voters serve and are below that revision, their newest one is enough.
+    A corrupt member may have reported a revision that the cluster never had.  So if all intact
+    voters serve, the result is capped at the newest revision among them.
     """
     newest_seen = newest_visible_revision(model)
     intact = [member for member in voters(model.record) if not member.corrupt]

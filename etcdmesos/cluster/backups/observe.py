@@ -54,10 +54,10 @@ def handle_catalogue_read(context: Context) -> Context:
 
 
 def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
-    """Return whether the newest backup has vanished while no quorum can replace it.
+    """Return whether `catalogue` has just lost the newest backup while the cluster is down.
 
-    The caller then keeps the earlier list of backups, as it does after a failed read.  That list
-    may prove that a backup has newer data than every member from which a reseed could start.
+    The caller then keeps the earlier list of backups.  A reseed needs that list to notice that a
+    backup has newer data than any surviving member.
     """
     model = context.model
     listed_before = model.backups.catalogue is not None and not missing_backups(model)
@@ -123,8 +123,8 @@ def handle_backup_verified(context: Context) -> Context:
         view = evolve(view, run=None if is_current_run else view.run, next_list_at=context.now)
         return save_leftover_upload(context.update(backups=view), manifest.member, manifest.name)
     fulfilled_requests = view.run.requests if view.run and is_current_run else frozenset()
-    # A restore of some keys needs a backup first.  It still does if another backup has been
-    # requested, or if this backup was not taken for it.
+    # `before_restore` means that a restore of some keys waits for a backup.  It keeps waiting if
+    # this backup had another purpose, or if a further backup has been requested.
     restore_needs_backup = view.before_restore and (view.requested or not manifest.before_restore)
     completed = evolve(
         view,

@@ -63,7 +63,7 @@ def plan_backups(context: Context) -> Context:
     if settings is None:
         return context
     if (run := context.model.backups.run) is not None and run.is_undo:
-        # This backup would undo a rollback, but this planner runs only after the rollback.
+        # A rollback wanted this backup of the old data.  If this planner runs, that is over.
         context = fail_backup(context, "the rollback has ended")
     context = _plan_cancel_message(plan_catalogue_read(context))
     if context.model.backups.run is not None:
@@ -72,10 +72,10 @@ def plan_backups(context: Context) -> Context:
 
 
 def plan_catalogue_only(context: Context) -> Context:
-    """Keep the catalogue current in a phase that takes no backups and deletes none.
+    """Keep the list of the target's backups current, in a phase that takes and deletes none.
 
-    The catalogue is the list of the backups at the target.  A backup in progress fails, unless a
-    rollback waits for it in order to save the data that it is about to replace.
+    A backup in progress fails.  The exception is the backup of the data that a rollback will
+    replace.
     """
     settings = context.model.settings.backups
     if settings is None:
@@ -130,7 +130,7 @@ def _plan_next_backup(context: Context, settings: BackupSettings) -> Context:
     if view.catalogue is None:
         return context
     if model.phase == "closed" and not (view.requested or view.failures):
-        # A closed cluster needs no scheduled backup: nothing changes, and no old backup is deleted.
+        # Closed for a move: nothing changes and no old backup is deleted, so none is scheduled.
         return _set_waiting_since(context, None)
     if view.survivor is None and not view.requested and context.now < view.due_at:
         return _set_waiting_since(context, None).wake_by(view.due_at)
@@ -424,7 +424,7 @@ def _abandon_upload(context: Context, run: BackupRun) -> Context:
 
 
 def awaits_undo(model: Model) -> bool:
-    """Return whether a rollback waits for the backup in progress, which would undo it."""
+    """Return whether a rollback waits for the backup in progress to save the old data."""
     reseed = model.record.reseed
     run = model.backups.run
     if reseed is None or run is None:

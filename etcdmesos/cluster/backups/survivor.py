@@ -34,7 +34,7 @@ def queue_survivor_backup(
 def start_undo_backup(
     context: Context, member: Member, snapshot: SavedSnapshot, term: int, *, committed: bool
 ) -> Context:
-    """Start to upload the snapshot of a member that was stopped for a rollback.
+    """Back up a stopped member before a rollback replaces its data, so that it can be undone.
 
     `committed` says whether every write in the snapshot is known to be committed.  If not, it is
     stored like a former member's data (`leftover`), which is restored only by name.

@@ -18,10 +18,11 @@ from etcdmesos.units import iso
 def earlier_restore(
     restores: Sequence[CompletedRestore], name: str, revision: int
 ) -> CompletedRestore | None:
-    """Return the first of the latest consecutive restores of this data, or None.
+    """Return the earlier restore of the backup `name` at `revision`, or None.
 
-    Only restores over a running cluster count.  An empty `name` matches any backup.  A `revision`
-    of 0 means the snapshot without its change log.
+    If that data was restored several times in a row, return the first restore of the latest such
+    series.  Only restores over a running cluster count.  An empty `name` matches any backup.  A
+    `revision` of 0 means the snapshot without its change log.
     """
 
     def restored_same_data(restore: CompletedRestore) -> bool:
@@ -57,6 +58,7 @@ def repeat_note(restores: Sequence[CompletedRestore], restore: CompletedRestore)
 
 
 def _describe_repeat(first: CompletedRestore) -> str:
+    """Say that a restore repeats `first`.  `first.before` names the backup that undoes it."""
     return (
         f"this backup was already restored at {iso(first.at)}; the data from before that restore "
         f"is in undo backup {first.before}"

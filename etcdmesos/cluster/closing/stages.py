@@ -29,7 +29,7 @@ from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of
 
 
 def plan_closing(context: Context) -> Context:
-    """Take the next step of closing or reopening the cluster.
+    """Take the next step of closing the cluster for a move, or of reopening it.
 
     Closing stops writes with an etcd alarm.  An open cluster is checked for such an alarm too.
     """
@@ -43,18 +43,18 @@ def plan_closing(context: Context) -> Context:
 
 
 def _plan_open(context: Context) -> Context:
-    """Handle a closing alarm in a cluster that the record shows as open.
+    """Handle an alarm that stops writes for a move, although the record shows no move.
 
-    Another cluster's alarm came with a restored snapshot, and is disarmed.  This cluster's own
-    alarm means that it is closed, and that the record was rebuilt without the closure.
+    If the alarm is another cluster's, it came with a restored snapshot, and is disarmed.  If it is
+    this cluster's, the cluster is closed, and the record lost that fact when it was rebuilt.
     """
     model = context.model
     alarms = [alarm for alarm in assess(model, context.now).alarms if is_closing(alarm)]
     if not alarms:
         return context
     own_alarm = _own_closing_alarm(model)
-    if inherited := [alarm for alarm in alarms if alarm != own_alarm]:
-        return _disarm(context, inherited[0])
+    if alarms_of_other_clusters := [alarm for alarm in alarms if alarm != own_alarm]:
+        return _disarm(context, alarms_of_other_clusters[0])
     # A member that is behind may still report the alarm after a reopening, but a quorum cannot.
     answers = _quorum_answers(model, context.now)
     if answers and all(own_alarm in answer.alarms for answer in answers):
@@ -63,15 +63,15 @@ def _plan_open(context: Context) -> Context:
 
 
 def _plan_stopping(context: Context, _closure: Closure) -> Context:
-    """Stop writes by raising the closing alarm through a serving member."""
+    """Stop writes for a move, by raising an etcd alarm through a serving member."""
     via_member = _member_to_ask(context.model, context.now)
     return context if via_member is None else gate.stop_writes(context, via_member)
 
 
 def _plan_storing(context: Context, closure: Closure) -> Context:
-    """Wait until the backup target has the whole change log and the closing mark.
+    """Wait until the stored change log is complete, and marked as closed for a move.
 
-    Raise the alarm again if writes may not have stopped.
+    Raise the etcd alarm that stops writes again, if writes may not have stopped.
     """
     if writes_may_continue(context.model, context.now):
         return _plan_stopping(context, closure)
@@ -80,9 +80,9 @@ def _plan_storing(context: Context, closure: Closure) -> Context:
 
 
 def _plan_closed(context: Context, closure: Closure) -> Context:
-    """Store the change log again if the backup target lacks a change of the closed cluster.
+    """Keep a cluster closed for a move, and store any change that the backup target lacks.
 
-    Otherwise raise the alarm again if writes may not have stopped.
+    If nothing has changed but writes may be possible, raise the etcd alarm that stops them again.
     """
     follower = context.model.follower
     written_after_closing = follower.tail is not None and follower.tail.last > closure.revision
@@ -94,13 +94,13 @@ def _plan_closed(context: Context, closure: Closure) -> Context:
 
 
 def _plan_unmarking(context: Context, _closure: Closure) -> Context:
-    """Wait until the closing mark is removed from the backup target."""
+    """Before reopening, wait until the stored change log no longer says "closed for a move"."""
     removed = closed_mark_removed(context.model.follower)
     return decide(decisions.CLOSURE, context, decisions.MarkRemoved()) if removed else context
 
 
 def _plan_resuming(context: Context, _closure: Closure) -> Context:
-    """Disarm the closing alarm, and finish reopening once no serving member reports it.
+    """Disarm the alarm that stopped writes, and finish reopening once no serving member has it.
 
     The request is sent even if no member reports the alarm, because their last answers may be older
     than the alarm.
@@ -123,7 +123,7 @@ _STAGE_PLANNERS: Mapping[ClosureStage, Callable[[Context, Closure], Context]] = 
 
 
 def writes_may_continue(model: Model, now: float) -> bool:
-    """Return whether writes may not have stopped in a cluster that is being closed.
+    """Return whether writes may not have stopped in a cluster that is being closed for a move.
 
     Closing stops writes with a CORRUPT alarm, and then saves the last revision.  A member's answer
     may lack that alarm, or have a later revision.  Then either the answer is older than the alarm,
@@ -138,10 +138,10 @@ def writes_may_continue(model: Model, now: float) -> bool:
 
 
 def users_check_pending(model: Model, now: float) -> bool:
-    """Return whether the change log's writer has yet to read etcd's users in a closed cluster.
+    """Return whether etcd's users have yet to be read in a cluster that is closed for a move.
 
-    The alarm does not block changes to users, so they are read again after a repeated `close` or a
-    failover.  If they cannot be read, the closing mark stays.
+    Closing stops writes but not changes to users.  So the change log's writer reads them again
+    after a repeated `close` or a failover.  If that fails, the stored log still counts as complete.
     """
     closure, follower = model.record.closure, model.follower
     if (
@@ -172,7 +172,7 @@ def _quorum_answers(model: Model, now: float) -> list[MemberHealth]:
 
 
 def _member_to_ask(model: Model, now: float) -> Member | None:
-    """Return the member through which to raise or disarm the closing alarm.
+    """Return the member to ask to raise or disarm the alarm that stops writes for a move.
 
     Prefer the leader, because the change log is read from it.  Return None if the cluster
     does not serve, or if such a request is in progress.
@@ -185,13 +185,13 @@ def _member_to_ask(model: Model, now: float) -> Member | None:
 
 
 def _disarm(context: Context, alarm: Alarm) -> Context:
-    """Disarm a closing alarm through a serving member, if one can be asked now."""
+    """Disarm an alarm that stopped writes for a move, if a serving member can be asked now."""
     via_member = _member_to_ask(context.model, context.now)
     return context if via_member is None else gate.allow_writes(context, alarm, via_member)
 
 
 def handle_writes_stopped(context: Context) -> Context:
-    """Save the revision that a member reported after it applied the closing alarm."""
+    """Save the cluster's final revision, which a member reports once writes have stopped."""
     event = event_of(context, WritesStopped)
     record = context.model.record
     closure = record.closure
@@ -206,7 +206,7 @@ def handle_writes_stopped(context: Context) -> Context:
 
 
 def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
-    """Handle the outcome of raising or disarming the closing alarm.
+    """Handle the outcome of raising or disarming the etcd alarm that stops writes for a move.
 
     If etcd denies the request to raise it, closing is abandoned.  Otherwise a retry could succeed
     much later, once the credentials are fixed, and stop writes unexpectedly.
@@ -220,7 +220,7 @@ def handle_closing_alarm_outcome(context: Context, command: Command) -> Context:
         answered = stage is ClosureStage.RESUMING and (denied or isinstance(event, CommandDone))
         view = evolve(model.closing, failure=reason, disarm_answered=answered)
         return context.update(closing=view)
-    # The closing alarm is of the kind CORRUPT.
+    # Writes are stopped with an alarm of the kind CORRUPT.
     alarm_raised = any(alarm.kind == CORRUPT for alarm in assess(model, context.now).alarms)
     if denied and stage is ClosureStage.STOPPING and not alarm_raised:
         context = context.update(closing=evolve(model.closing, refusal=reason))

@@ -60,7 +60,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
 
 
 def _corrupt_alarms(model: Model, now: float) -> tuple[Alarm, ...]:
-    """Return the CORRUPT alarms, except the alarm with which the scheduler closes a cluster."""
+    """Return the CORRUPT alarms, except the one that the scheduler raises to stop writes."""
     alarms = assess(model, now).alarms
     return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing(alarm))
 
@@ -68,7 +68,7 @@ def _corrupt_alarms(model: Model, now: float) -> tuple[Alarm, ...]:
 def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     """Remember when the CORRUPT alarms or the serving voters last changed during a repair.
 
-    Only a comparison that began after that time counts.
+    A comparison of the members' hashes counts only if it began after that time.
     """
     model, view = context.model, context.model.comparison
     repair_in_progress = alarms or model.record.corrupt_removed
@@ -88,7 +88,7 @@ def _track_alarms_and_voters(context: Context, alarms: tuple[Alarm, ...]) -> Con
 
 
 def _request_current_comparison(context: Context) -> Context:
-    """Request a comparison, unless one has begun since the alarms or the voters last changed.
+    """Compare the members' hashes, unless that began after the alarms or voters last changed.
 
     If a majority agrees but a voter returned no hash, compare again soon, because the alarm may be
     blocking writes.

@@ -105,8 +105,8 @@ def handle_members_hashed(context: Context) -> Context:
         # This member differed, but left the cluster before a second comparison could confirm it.
         # It may have been corrupt, so the change log that was read from it cannot be trusted.
         context = suspect_log_from(context, name)
-    verified = {name: at for name, at in previous.verified.items() if name in voter_names}
-    verified |= {
+    last_agreed = {name: at for name, at in previous.verified.items() if name in voter_names}
+    last_agreed |= {
         name: (result.hashes[name].revision, previous.started_at) for name in result.agreeing
     }
     confirmed = result.differing & previous.last_result.differing
@@ -117,7 +117,7 @@ def handle_members_hashed(context: Context) -> Context:
         last_result=result,
         cluster_id=event.cluster_id,
         last_result_started_at=previous.started_at,
-        verified=verified,
+        verified=last_agreed,
         confirmed=confirmed,
         omitted=_count_omissions(model, event, result),
         no_majority=result.split and previous.last_result.split,
@@ -188,7 +188,7 @@ def may_be_corrupt(model: Model, member: Member) -> bool:
 
 
 def request_comparison(context: Context, since: float) -> Context:
-    """Start a comparison now, unless one began at `since` or later, or one is already due."""
+    """Compare the members' hashes now, unless that is due anyway or began at `since` or later."""
     view = context.model.comparison
     if view.started_at >= since or view.due_at <= context.now:
         return context
@@ -196,9 +196,10 @@ def request_comparison(context: Context, since: float) -> Context:
 
 
 def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
-    """Request a comparison that begins at `since` or later, and return whether to wait for it.
+    """Request a comparison of the members' hashes, and return whether to wait for it.
 
-    The caller need not wait for a comparison that is impossible, has failed, or takes too long.
+    Only a comparison that began at `since` or later counts.  The caller need not wait if it is
+    impossible, has failed, or takes too long.
     """
     model = context.model
     deadline = since + 2 * (HASH_TIMEOUT_SECONDS + copy_seconds(model))
@@ -221,7 +222,7 @@ def members_disagree(model: Model) -> bool:
 
 
 def compare_before_adding(context: Context) -> tuple[Context, bool]:
-    """Request a comparison if none is recent, and return whether a new member must wait for it.
+    """Compare the members' hashes unless done recently; return whether a new member must wait.
 
     A new member copies the leader's data, so corruption must be found first.  A recent comparison
     counts even if it failed.
@@ -250,7 +251,7 @@ def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | 
 
 
 def why_not_compared(model: Model) -> str:
-    """Return why some or all voters have not been compared for a while, or "" if all have been."""
+    """Return why some voters' hashes have not been compared for a while, or "" if all have."""
     view = model.comparison
     if view.failure and view.inconclusive_count >= REPORT_AFTER_REPEATS:
         return view.failure

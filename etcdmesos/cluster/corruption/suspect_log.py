@@ -24,10 +24,10 @@ from etcdmesos.cluster.state.model import Context, Model
 
 
 def suspect_log_from(context: Context, member: str) -> Context:
-    """Save that the change log may be wrong since `member` last agreed with a majority.
+    """Save that the change log may be wrong since `member` last had the majority's hash.
 
-    If that point is not known, start from the newest backup with an agreed hash, or else from the
-    oldest backup.  Nothing is saved if none of the log since then was read from that member.
+    If that time is unknown, the range starts at the newest backup with an agreed hash, or else at
+    the oldest backup.  Nothing is saved if the whole range was read from other members.
     """
     model = context.model
     cluster_id = model.record.cluster_id

@@ -53,7 +53,7 @@ def start_full_defrag(context: Context) -> Context:
 def revision_applied_by_all(model: Model) -> int:
     """Return the newest revision that every voter is known to have.
 
-    A full run deletes all history before it, because any part of the history could fill the quota.
+    A full defragmentation compacts up to this revision, because any history could fill the quota.
     """
     answers = [model.member_view(member.name).latest for member in voters(model.record)]
     return min((health.revision for health in answers if health is not None), default=0)
@@ -125,7 +125,7 @@ def _start_early_run(context: Context) -> Context:
 
 
 def _plan_early_step(context: Context, run: DefragRun, state: Assessment) -> Context:
-    """Defragment the next member of an early run, skipping those with too few free pages."""
+    """Defragment the next member before NOSPACE occurs, skipping those with few free pages."""
     worthwhile = {
         space.member for space in database_usages(context.model, context.now) if space.worth_freeing
     }
@@ -177,7 +177,7 @@ def _disarm_nospace(context: Context, run: DefragRun, state: Assessment) -> Cont
 
 
 def _finish_successfully(context: Context, run: DefragRun) -> Context:
-    """Finish the run, and report how much space it has freed."""
+    """Finish the defragmentation, and report how much space it has freed."""
     freed = mebibytes(sum(sizes.freed for sizes in run.done))
     alarm = NOSPACE if run.disarmed else ""
     return _finish_run(context, run, Reason(Code.DEFRAG_DONE, freed=freed, alarm=alarm))
@@ -218,7 +218,7 @@ def handle_defrag_outcome(context: Context, command: Command) -> Context:
 
 
 def current_defrag_step(model: Model) -> Reason | None:
-    """Describe the current step of the run, or return None if no run is in progress."""
+    """Describe the current step of the defragmentation, or return None if none is running."""
     run = model.defrag
     if run is None or not run.in_progress:
         return None
@@ -226,7 +226,7 @@ def current_defrag_step(model: Model) -> Reason | None:
     remaining = tuple(name for name in run.remaining if name != current_member)
     if not current_member:
         return Reason(Code.WAITING_TO_DEFRAGMENT, members=remaining)
-    if current_member not in run.remaining:  # it is defragmented, so the command is the disarm
+    if current_member not in run.remaining:  # already defragmented, so it must be disarming
         return Reason(Code.DISARMING_ALARM, alarm=NOSPACE)
     return Reason(Code.DEFRAGMENTING, member=current_member, members=remaining)
 
