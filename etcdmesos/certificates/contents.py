@@ -74,7 +74,7 @@ def client_contents(
 
 
 def with_server_hosts(contents: CertificateContents, hosts: Iterable[str]) -> CertificateContents:
-    """Return `contents` extended to a server at `hosts`, which are IP addresses or host names."""
+    """Return `contents` made valid for a server at `hosts`, which are IP addresses or names."""
     addresses, names = _split_hosts(hosts)
     return evolve(contents, addresses=addresses, names=names)
 
@@ -160,7 +160,7 @@ _ASN1_SEQUENCE = b"\x30"
 def extract_certificates(content: bytes, origin: str) -> bytes:
     """Return only the certificates in a file's content, as clean PEM.
 
-    Raises BadUsage with a message that begins with `origin`, the file's description.
+    `origin` names the file in error messages.  Raises BadUsage.
     """
     encoded = [body for label, body in _pem_blocks(content) if label in _CERTIFICATE_LABELS]
     if not encoded:
@@ -186,8 +186,7 @@ def fingerprint(certificate: bytes) -> str:
 def extract_private_key(content: bytes, origin: str) -> bytes:
     """Return only the first private key in a file's content, as clean PEM.
 
-    Raises BadUsage with a message that begins with `origin`, the file's description.  The message
-    reveals nothing of the key.
+    `origin` names the file in error messages, which reveal nothing of the key.  Raises BadUsage.
     """
     keys = (
         (label, body) for label, body in _pem_blocks(content) if label.endswith(_KEY_LABEL_SUFFIX)
@@ -227,7 +226,7 @@ def _pem_blocks(content: bytes) -> list[tuple[str, str]]:
 
 
 def _describe_content(content: bytes) -> str:
-    """Describe what a file contains instead of the expected PEM block, for an error message."""
+    """Return what the file contains, to complete an error such as "holds no PEM certificate"."""
     if labels := ", ".join(dict.fromkeys(label for label, _ in _pem_blocks(content))):
         return f" (found: {labels.lower()})"
     if content.startswith(_ASN1_SEQUENCE):

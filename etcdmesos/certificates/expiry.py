@@ -25,6 +25,6 @@ class Expiry:
     def usable_until(self) -> float:
         """Return the time after which new TLS connections to the member fail.
 
-        That is when its own certificate expires, or the last CA certificate that verifies it.
+        They fail once the member's certificate has expired, or all CAs that verify it have.
         """
         return min(self.own_until, self.trusted_until)

@@ -84,7 +84,7 @@ class DiskBudget:
 
     @property
     def largest_database(self) -> int:
-        """Return the size of the largest database that can be reseeded when the log is full.
+        """Return the largest database size that leaves room for a reseed and a full raft log.
 
         The result is negative if the disk is too small for any database.
         """

@@ -55,7 +55,7 @@ def is_access_denied(message: str) -> bool:
 
 
 def login_may_help(message: str, token: str) -> bool:
-    """Return whether logging in may fix the error `message`, which a request with `token` got.
+    """Return whether a login may fix the error `message`.  The failed request carried `token`.
 
     If the request had no token, a login may fix any denial, even "permission denied": with TLS,
     etcd identifies such a client by its certificate, as a user without permissions.  If it had a

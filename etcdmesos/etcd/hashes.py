@@ -21,7 +21,7 @@ class DataHash:
 
     @property
     def scope(self) -> tuple[int, int]:
-        """Return the range of revisions that was hashed.  Only equal scopes can be compared."""
+        """Return the range of revisions that was hashed.  Only equal ranges can be compared."""
         return self.revision, self.compact_revision
 
 
@@ -30,8 +30,7 @@ class Position:
     """Bounds on a member's revision and compacted revision at a raft index common to all members.
 
     etcd cannot report these values for a given index.  But they only grow, so each lies between two
-    readings: one from before the member applied a later index, and one from after it applied that
-    index.
+    readings: one at or before the common index, and one at or after it.
     """
 
     revision: tuple[int, int]
@@ -70,7 +69,7 @@ class Comparison:
 
     @property
     def disputed(self) -> frozenset[str]:
-        """Return the members that differ from a majority or, without one, from any member."""
+        """Return the members that differ from a majority, or else the members in any conflict."""
         if self.differing:
             return self.differing
         in_any_conflict: frozenset[str] = frozenset().union(*self.conflicts)
@@ -92,8 +91,8 @@ def compare(
 ) -> Comparison:
     """Find the members whose data differs, and the majority that agrees.
 
-    Hashes can be compared only if they cover the same revisions (their scope), so only those with
-    the most common scope are used.  Equal hashes are not enough: a member that has lost its last
+    Hashes can be compared only if they cover the same range of revisions (`scope`), so only the
+    most common range is used.  Equal hashes are not enough: a member that has lost its last
     writes has the right hash at its own revision.  `positions` reveal such a member, because they
     bound each member's revision at one common raft index.
     """

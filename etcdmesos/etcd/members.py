@@ -27,8 +27,8 @@ class Alarm:
     """One raised alarm.  Every member's Status lists all alarms of the cluster."""
 
     member_id: str
-    """The member that raised it.  This is UNKNOWN if etcd cannot tell which member is corrupt, or
-    does not report the member."""
+    """The member that raised it.  This is UNKNOWN_MEMBER_ID if etcd cannot tell which member is
+    corrupt, or does not report the member."""
     kind: str
     """NOSPACE or CORRUPT."""
 
@@ -210,8 +210,8 @@ class FoundCluster:
     def reports_options(self) -> bool:
         """Return whether the members appear to get their options from the command line.
 
-        etcd reports only its command line.  Every member has peer URLs, so if the command line has
-        none, they come from the environment or a file, and other options may, too.
+        etcd reports only its command line.  Every member needs peer URLs.  If the command line has
+        none, the member also reads options from the environment or a file, which we cannot see.
         """
         names = ("initial-advertise-peer-urls", "listen-peer-urls")
         return any(self.option(name) for name in names)

@@ -55,11 +55,11 @@ def committed_revision(revision: int, tail: Tail | None) -> int:
 
 
 def shared_revision(revision: int, tail: Tail | None, term: int) -> int:
-    """Return the revision up to which a snapshot at `revision` has the writes of another copy.
+    """Return up to which revision a snapshot and another copy of the data have the same writes.
 
-    `tail` is the snapshot's last part, which may be uncommitted.  `term` is the other copy's raft
-    term, or 0 if it is unknown.  A leader of a later term may have replaced the tail by other
-    writes with the same revisions.  Unless `term` rules that out, only the committed part counts.
+    The snapshot ends at `revision`, and its `tail` may be uncommitted.  `term` is the other copy's
+    raft term, or 0 if unknown.  A leader of a later term may have replaced the tail by other writes
+    with the same revisions.  Unless `term` rules that out, only the committed part counts.
     """
     if tail is None:
         return revision

@@ -37,8 +37,8 @@ def _subscribe_deadline(model: Model) -> float:
 
     With checkpointing, an executor that has a task waits indefinitely.  If it exited, the agent
     would delete the sandbox on its return.  An agent that has forgotten this executor deletes the
-    sandbox anyway.  A member that does not serve then exits, so that a new task can take over its
-    data.
+    sandbox anyway.  In that case the executor waits indefinitely only while etcd serves.  Otherwise
+    it exits after a timeout, so that a new task can take over the data.
     """
     settings = model.settings
     link = model.link
@@ -67,7 +67,7 @@ def pause_before_subscribing(settings: Settings, failures: int) -> float:
 
 
 def keep_subscribed(context: Context) -> Context:
-    """Subscribe to the agent if necessary, and list what it has not acknowledged yet."""
+    """Subscribe to the agent if necessary.  The call lists unacknowledged tasks and updates."""
     model = context.model
     link = model.link
     if link.subscribed:
@@ -102,7 +102,7 @@ def plan_status_update(context: Context) -> Context:
     state = RUNNING if has_ever_served else STARTING
     healthy = _health_to_report(context)
     if healthy and model.etcd.not_serving_since is not None:
-        # etcd has only just stopped serving.  Look again when that starts to count as unhealthy.
+        # etcd has only just stopped serving.  Wake up when it must be reported as unhealthy.
         context = context.wake_by(model.etcd.not_serving_since + UNHEALTHY_AFTER)
     status = (
         state,
@@ -132,8 +132,8 @@ def _health_to_report(context: Context) -> bool | None:
         return False
     if etcd.serving_since is not None:
         return True
-    # Use the same sum as the timer does.  Because of rounding, `now - since` could stay just below
-    # the limit when the timer fires, and the timer would then be set for the same time forever.
+    # Compare with the exact time for which the wake-up timer is set.  A subtraction could round to
+    # just below the limit when the timer fires, and the same timer would then be set forever.
     if etcd.not_serving_since is None or context.now >= etcd.not_serving_since + UNHEALTHY_AFTER:
         return False
     # A lost leader is usually replaced within an election or two, so keep the reported health.
@@ -243,7 +243,7 @@ def _is_loading(model: Model) -> bool:
 
 
 def _down_cause(model: Model) -> str:
-    """Return the value of `Down` to report, or "" if there is no outage to report."""
+    """Return why etcd stays down, such as "disk full", or "" if there is no outage to report."""
     outage = model.outage_to_report
     return outage.down.value if outage is not None else ""
 

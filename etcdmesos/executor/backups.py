@@ -80,7 +80,7 @@ def handle_backup_sent(context: Context) -> Context:
 
 
 def handle_upload_failure(context: Context, name: str, reason: str) -> Context:
-    """Record that the upload of backup `name` failed, unless another backup has replaced it."""
+    """Record that the upload of backup `name` failed, unless a newer backup was requested."""
     report = context.model.backup.report
     if report is None or report.name != name:
         return context
@@ -153,7 +153,7 @@ def _backup_blocker(model: Model) -> str:
 
 
 def plan_backup_report(context: Context) -> Context:
-    """Report the state of the last backup if the scheduler has asked, or if it has changed."""
+    """Report the last backup's state if the scheduler has asked, or if the state has changed."""
     backup = context.model.backup
     if backup.report is None or not context.model.link.subscribed:
         return context

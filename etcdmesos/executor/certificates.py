@@ -53,7 +53,7 @@ def handle_key_made(context: Context) -> Context:
 
 
 def handle_new_certificate(context: Context, command: NewCertificate) -> Context:
-    """Queue a certificate from the scheduler for installation, replacing any that is waiting."""
+    """Queue a certificate from the scheduler for installation, in place of any queued one."""
     return context.with_certificate(to_install=command)
 
 
@@ -79,7 +79,7 @@ def report_expiry(context: Context) -> Context:
 
 
 def plan_certificate(context: Context) -> Context:
-    """Generate a key, request a certificate for it, install that, and renew it in time."""
+    """Take the next step: generate a key, or request, install or renew the certificate."""
     model = context.model
     state = model.certificate
     if not uses_tls(model) or model.under_way(InstallCertificate):
@@ -114,10 +114,10 @@ def plan_certificate(context: Context) -> Context:
 
 
 def handle_install_result(context: Context, error: str) -> Context:
-    """Schedule the renewal of an installed certificate, or another request if there is an error."""
+    """Schedule the new certificate's renewal.  If it could not be installed, request another."""
     state = context.model.certificate
     received = state.to_install
-    # The next report tells the scheduler if the loaded CAs did not verify its certificate.
+    # If etcd's CAs do not trust the certificate, report the epoch of the scheduler that sent it.
     rejected_epoch = 0  # none was rejected
     if received is not None and is_certificate_error(error):
         rejected_epoch = received.epoch

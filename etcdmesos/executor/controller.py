@@ -113,7 +113,7 @@ def serving(context: Context) -> bool:
 
 
 def must_stay_down(context: Context) -> bool:
-    """Return whether etcd must never restart, because the member was removed or its log is gone."""
+    """Return whether etcd must never restart: the member was removed, or its raft log is gone."""
     return context.model.outage is not None and context.model.outage.final
 
 
@@ -129,16 +129,15 @@ def etcd_stopped_and_data_idle(context: Context) -> bool:
 
 
 def must_not_run(context: Context) -> bool:
-    """Return whether the member is held, is undoing a seed, or waits for a restore."""
+    """Return whether a reseed holds the member or is being undone, or a restore is awaited."""
     return etcd_must_not_run(context.model)
 
 
 def may_run(context: Context) -> bool:
-    """Return whether the member can leave the hold and run etcd.
+    """Return whether etcd may run again after it was held (kept stopped) for a reseed.
 
-    Nothing may hold it or work on its data.  A hold can end before etcd has exited.  That process
-    may keep running only if no signal was sent to it.  Otherwise it is about to exit, and the
-    executor must wait for that.
+    The hold must be over, and no operation may be working on the data.  A hold can end before etcd
+    has exited.  If a signal was already sent to etcd, the executor must first wait for the exit.
     """
     model = context.model
     etcd = model.etcd
@@ -153,7 +152,7 @@ def may_run(context: Context) -> bool:
 
 
 def hold_complete(context: Context) -> bool:
-    """Return whether a held member is stopped, on its own data, and its log has been read."""
+    """Return whether etcd is stopped for a reseed, any seed is undone, and the raft log is read."""
     model = context.model
     is_held = model.record.held is not None
     must_undo_seed = model.reseed.undo
@@ -162,7 +161,7 @@ def hold_complete(context: Context) -> bool:
 
 
 def snapshot_work_requested(context: Context) -> bool:
-    """Return whether the scheduler wants the held member to produce a snapshot."""
+    """Return whether the scheduler wants a snapshot from a member that is stopped for a reseed."""
     reseed = context.model.reseed
     from_data_or_backup = reseed.measuring
     from_change_log = reseed.extend is not None
@@ -225,17 +224,16 @@ CHART = "executor"
 def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     """Raise InvariantBroken if `step` is unsafe and its commands must not be sent.
 
-    This is a second line of defence.  It is written from the invariants, independently of the
-    plans.
+    This is a second line of defence, independent of the code that chose the commands.
     """
     model = step.model
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
-    # Starts are numbered, and each requires that the process of the previous one was reaped.
+    # Each start of etcd has a number, `run`.  Run N may start only after run N - 1 was reaped.
     next_run = model.etcd.last_reaped_run + 1
     if starts and (starts[0].run != next_run or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started while the first is running")
-    retired = model.outage is not None and model.outage.final
-    if starts and (retired or model.final_status is not None):
+    must_never_restart = model.outage is not None and model.outage.final
+    if starts and (must_never_restart or model.final_status is not None):
         raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
     data_in_use = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
     final_update_queued = any(update.last for update in model.updates)
@@ -250,7 +248,7 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
 
 
 def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
-    """Raise InvariantBroken if the step would violate a hold, or use data that is in use."""
+    """Raise InvariantBroken if the step violates a reseed's hold, or touches data that is busy."""
     model = step.model
     if starts_etcd and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
@@ -271,7 +269,7 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
 def _check_seed(model: Model, command: RestoreSeed) -> None:
     """Raise InvariantBroken unless the member's data may be replaced by this snapshot.
 
-    The member must be held, the record must name this attempt's generation as seeded, and the
+    etcd must be held (kept stopped), and the saved record must already announce this seed.  The
     scheduler must have requested the seed and chosen the snapshot.
     """
     record = model.record
@@ -298,7 +296,7 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         super().__init__(definition or read(CHART), invariants=[self.check], functions=functions)
 
     def start(self, settings: Settings, now: float, record: ExecutorRecord | None = None) -> Model:
-        """Return the initial model of an executor, which knows only its saved record."""
+        """Return an executor's initial model.  `record` is the state that it saved earlier."""
         return Model(
             settings=settings,
             phase=self.chart.definition.initial,
@@ -313,9 +311,9 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
     def _build_step(self, before: Model, context: Context) -> Step[Model, ExecutorRecord]:
         """Finish the step.  Remember the previous record, and keep working while saves fail.
 
-        The base class retries a failed save before the next command, and the commands are dropped
-        if it fails again.  With a full disk, the executor could then neither subscribe nor restart
-        etcd.  So the save is retried in a later step that has no commands.
+        The base class retries a failed save of the record before it sends commands.  If the save
+        fails again, the commands are dropped.  With a full disk, the executor could then neither
+        subscribe nor restart etcd.  So the retry is postponed to a step that has no commands.
         """
         save_failed = isinstance(context.event, SaveFailed)
         record_changed = context.model.record != before.record

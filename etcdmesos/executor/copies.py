@@ -29,7 +29,7 @@ def plan_copy_report(context: Context) -> Context:
 
 
 def report_copy(context: Context) -> Context:
-    """Send a CopyReport with what was read from the data directory, or read it again if stale."""
+    """Report what the data directory contains.  If the data is being moved, read it again later."""
     if context.model.under_way(RestoreSeed, PutBack):
         return context.update(copy_report_due=True)  # the data may have been moved during the read
     return _send_copy_report(context, event_of(context, CopyRead))

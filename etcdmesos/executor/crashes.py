@@ -34,7 +34,7 @@ DATA_GONE = "the member's data is gone"
 
 
 def holds_data(context: Context) -> bool:
-    """Return whether the sandbox has a copy of the data, in the data directory or from a reseed."""
+    """Return whether the sandbox has data, in the data directory or in files left by a reseed."""
     model = context.model
     event = context.event
     in_data_directory = event.data_kept if isinstance(event, EtcdExited) else model.had_data
@@ -64,8 +64,8 @@ def count_crash(context: Context) -> Crashes:
 def schedule_restart(context: Context) -> Context:
     """Schedule a restart after a pause that grows with every crash.
 
-    A full disk is reported to the scheduler as an outage at once.  Other crashes are reported as
-    one only after several restarts have failed.
+    A full disk is reported to the scheduler as an outage at once.  Any other crash becomes an
+    outage only after several restarts have failed.
     """
     crashes = count_crash(context)
     description = describe_crash(context)

@@ -37,7 +37,7 @@ ASIDE = "aside"
 
 
 def aside_path(model: Model, generation: int) -> str:
-    """Return where the member's original data is kept while this generation's seed replaces it."""
+    """Return the folder to which the reseed `generation` moves the member's original data."""
     assert model.spec is not None
     return f"{ASIDE}/{model.spec.name}-{generation}"
 
@@ -46,18 +46,18 @@ def aside_path(model: Model, generation: int) -> str:
 
 
 def etcd_must_not_run(model: Model) -> bool:
-    """Return whether the member is held, is undoing a seed, or waits for a restore."""
+    """Return whether a reseed holds the member or is being undone, or a restore is awaited."""
     awaits_restore = model.spec is not None and model.spec.restores
     return model.record.held is not None or model.reseed.undo or awaits_restore
 
 
 def begin_holding(context: Context) -> Context:
-    """Start to stop etcd for a hold, and decide whether it gets a grace period.
+    """Start to stop etcd for a reseed, and decide whether it gets a grace period.
 
     Without a quorum, a graceful stop waits up to 7 s for proposals that cannot be committed, so a
     kill is faster.  But etcd buffers its commit index until its next synced write
-    (server/storage/wal: `MustSync`), and a kill loses that index.  The reseed needs it as proof
-    that the last writes are committed, unless a snapshot proves that.
+    (server/storage/wal: `MustSync`), and a kill loses that index.  Without a snapshot, the index is
+    the only proof that the last writes are committed.
 
     So etcd is killed at once only if there is a snapshot, if the scheduler needs no copy of the
     data (`at_once`), or if a seed is being undone.
@@ -74,7 +74,7 @@ def begin_holding(context: Context) -> Context:
 
 
 def handle_log_read(context: Context) -> Context:
-    """Record where the stopped member's log ends, and the ids that were found in it."""
+    """Record where the stopped member's raft log ends, and its cluster id and member id."""
     end = event_of(context, LogRead).end
     message = f"the member's log ends at commit index {end.commit_index}, term {end.term}"
     context = context.update(
@@ -86,7 +86,7 @@ def handle_log_read(context: Context) -> Context:
 
 
 def handle_unreadable_log(context: Context, reason: str) -> Context:
-    """Record that the log cannot be read.  The member is still held, at an unknown position."""
+    """Record that the raft log cannot be read.  etcd still stays stopped for the reseed."""
     message = f"the member's log cannot be read: {reason}"
     unknown_position = LogEnd()
     context = context.with_reseed(log_end=unknown_position, failed="hold", reason=message)
@@ -94,9 +94,9 @@ def handle_unreadable_log(context: Context, reason: str) -> Context:
 
 
 def handle_seed_undone(context: Context, command: PutBack) -> Context:
-    """Reset the model to the member before the seed, now that its original data is back."""
+    """Restore the member's earlier state in the model, now that its original data is back."""
     reseed = context.model.reseed
-    # Update the list of files that reseeds left.  The original data is no longer set aside, and
+    # `kept` lists the files that reseeds left.  The original data is no longer set aside, and
     # old failed seeds were deleted.  This seed's data is listed only if etcd has run on it.
     failed_seed_path = command.failed
     stale_paths = {command.aside, failed_seed_path, *command.remove}
@@ -126,11 +126,11 @@ def handle_undo_failure(context: Context, reason: str) -> Context:
 
 
 def end_hold(context: Context) -> Context:
-    """Clear the state of the hold and earlier crashes, so that etcd can start again."""
+    """Let etcd start again after it was held for a reseed, and forget its earlier crashes."""
     reseed = context.model.reseed
     outage = context.model.outage
-    # After Release the attempt is over, and its snapshot is not needed.  If the hold ends only
-    # because it could not be saved, the attempt continues.
+    # After a Release command, the reseed attempt is over and its snapshot is not needed.  A hold
+    # also ends if it could not be saved.  The attempt then continues, and keeps its snapshot.
     snapshot = None if reseed.released else reseed.snapshot
     # A member that was removed or has lost its log must still never restart.
     permanent_outage = outage if outage and outage.final else None
@@ -151,7 +151,7 @@ def end_hold(context: Context) -> Context:
 
 
 def plan_hold(context: Context) -> Context:
-    """Take the next step of a hold: stop etcd, undo a seed if necessary, then read the log."""
+    """Get the member ready for a reseed: stop etcd, undo any earlier seed, read the raft log."""
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
@@ -195,9 +195,8 @@ def _undo_seed_command(model: Model) -> PutBack:
 def handle_discard(context: Context, command: Discard) -> Context:
     """Mark the files of old reseeds for deletion, as the scheduler requests.
 
-    Those files may be the last copy of the data, so nothing is marked unless the member serves.  A
-    seed that is newer than the current cluster may still be undone, which needs the original data,
-    so nothing is marked then either.
+    Those files may be the last copy of the data, so nothing is marked unless the member serves.
+    Nothing is marked during an unfinished reseed either, because an undo needs the original data.
     """
     model = context.model
     record = model.record
@@ -221,7 +220,7 @@ def discard_old_snapshots(context: Context) -> Context:
 
 
 def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) -> tuple[str, ...]:
-    """Return the `paths` of earlier generations, except snapshots that may still become a seed.
+    """Return the `paths` below that generation, except snapshots that may still be restored.
 
     A path without a generation in its name (generation 0) is never returned.
     """
@@ -240,10 +239,10 @@ def _mark_for_deletion(context: Context, paths: tuple[str, ...]) -> Context:
 
 
 def reclaimable_space(model: Model) -> Room:
-    """Return the container's disk limit, and the files that may be deleted for it, oldest first.
+    """Return the container's disk limit, and the files that may be deleted to stay below it.
 
-    These are the snapshots and data directories that reseeds left.  A snapshot that is being
-    uploaded as a backup must stay, and so must the data that an undo of the seed would move back.
+    These are the snapshots and data directories that reseeds left, oldest first.  A snapshot must
+    stay while it is uploaded as a backup.  The original data must stay while a seed can be undone.
     """
     assert model.task is not None
     reseed = model.reseed
@@ -262,9 +261,9 @@ def reclaimable_space(model: Model) -> Room:
 
 
 def plan_removal(context: Context) -> Context:
-    """Delete the marked files, and check periodically that the rest fit as the database grows.
+    """Delete the files of old reseeds that are marked for deletion, once the disk is idle.
 
-    This waits while another operation works on the disk.
+    Also check periodically that the remaining files still fit on the disk as the database grows.
     """
     reseed = context.model.reseed
     if context.model.under_way(RemoveKept, *DATA_OPERATIONS):
@@ -287,8 +286,8 @@ def handle_kept_removed(context: Context) -> Context:
     paths = event_of(context, KeptRemoved).paths
     original = context.model.reseed.original
     if original is not None and original.snapshot is not None and original.snapshot.path in paths:
-        # While a seed is restored from the extended snapshot, the plain one may be deleted.  Forget
-        # it here too, or an undo of the seed would bring back a snapshot that has no file.
+        # `original` is the state to which an undo of the seed returns.  Its snapshot can be deleted
+        # when the seed uses the extended snapshot.  An undo must not bring back the deleted one.
         context = context.with_reseed(original=evolve(original, snapshot=None))
     return _forget_deleted(context, paths, log_prefix="deleted to free space")
 
@@ -300,7 +299,7 @@ def _forget_deleted(context: Context, paths: tuple[str, ...], log_prefix: str) -
 
 
 def handle_deletion_result(context: Context, command: RemoveKept, error: str) -> Context:
-    """Forget the files that were deleted.  After an error, they stay until marked again."""
+    """Forget the deleted files.  A failed deletion is not retried until it is requested again."""
     reseed = context.model.reseed
     remaining = tuple(path for path in reseed.to_delete if path not in command.paths)
     context = context.with_reseed(to_delete=remaining)

@@ -114,7 +114,7 @@ class Certificate:
 
 @frozen(kw_only=True)
 class Crashes:
-    """etcd's crashes since it last served well."""
+    """etcd's crashes since it last served for CRASH_RESET_SECONDS."""
 
     count: int = 0
     on_full_disk: int = 0
@@ -279,7 +279,7 @@ class Reseed:
     """The last report that was sent."""
 
     def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
-        """Return the member's plain or extended snapshot that has this hash, or None."""
+        """Return the snapshot with this hash, or None.  It may be extended from the change log."""
         for snapshot in (self.snapshot, self.extended):
             if snapshot and snapshot.sha256 == sha256:
                 return snapshot

@@ -75,10 +75,10 @@ from etcdmesos.statemachine.step import Command
 def handle_subscribed(context: Context) -> Context:
     """Record that the agent has accepted the subscription.
 
-    With it, the agent has accepted the status updates that the SUBSCRIBE call listed.  All other
-    queued updates may be sent immediately.
+    The status updates that the SUBSCRIBE call listed count as accepted, too.  All other queued
+    updates may be sent immediately.
     """
-    command = context.ended
+    command = context.ended  # the command whose result this event is
     listed_uuids = (
         [update.uuid for update in command.updates] if isinstance(command, Subscribe) else []
     )
@@ -175,8 +175,8 @@ def _disk_limit_bytes(task_info: str) -> int:
 def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
     """Keep etcd from starting in a task that restores a backup or reads a former member's data."""
     held = Held(epoch=spec.epoch, generation=spec.generation)
-    # A former member's data has a log, and None causes it to be read.  A task that restores a
-    # backup has no data yet, so its log counts as read and empty.
+    # A former member's data has a raft log, and None means that the log must still be read.  A task
+    # that restores a backup has no data yet, so its log counts as read and empty.
     log_end = None if spec.data_from else LogEnd()
     return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=log_end)
 
@@ -185,7 +185,7 @@ def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
 
 
 def handle_etcd_prepared(context: Context) -> Context:
-    """Record what the preparation found: etcd's version, its address, memory and earlier files."""
+    """Record etcd's version, listen address and memory limit, and any files of old reseeds."""
     prepared = event_of(context, EtcdPrepared)
     spec = context.model.spec
     assert spec is not None
@@ -342,7 +342,7 @@ def _handle_probe_failure(context: Context, error: str) -> Context:
     # for a while no longer counts as down, although it does not answer.
     if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS:
         context = context.update(outage=None)
-    # An etcd that denies access is alive, but that says nothing about whether it serves.
+    # A rejected login or certificate does not show whether etcd serves, so do not count it.
     if not is_auth_or_tls_error(error):
         context = _mark_not_serving(context)
     return _schedule_next_probe(context)
@@ -387,7 +387,7 @@ def _handle_update_result(context: Context, uuid: str, *, accepted: bool) -> Con
 
 
 def roll_back_record(context: Context) -> Context:
-    """Roll the record back after a failed save, so that an unsaved hold does not stop etcd."""
+    """Go back to the last saved record after a failed save.  An unsaved Hold must not stop etcd."""
     saved = context.model.record_before
     unsaved = context.model.record
     # Keep the epoch and the generation in memory, so that old commands are still rejected.

@@ -63,7 +63,7 @@ def handle_log_searched(context: Context) -> Context:
 
 
 def plan_log_check(context: Context) -> Context:
-    """Report whether a newer etcd could start on the data, and start a requested check of that."""
+    """Check on request whether a newer etcd could start on the data, and report the result."""
     model = context.model
     check = model.log_check
     # None means that there is no result.  "" is a result: nothing blocks the upgrade.
@@ -127,7 +127,7 @@ def handle_message(context: Context) -> Context:
 
 
 def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
-    """Apply a reseed command unless its attempt is over.  It gets a report in any case."""
+    """Apply a reseed command, unless it is outdated.  Either way, answer it with a report."""
     # If undoing a seed has failed, every reseed command causes a retry.
     context = context.with_reseed(report_due=True, undo_failed=False)
     generation = context.model.record.generation
@@ -164,8 +164,8 @@ def _handle_reseed_command(context: Context, command: ReseedOrder) -> Context:
 def _begin_attempt(context: Context, generation: int) -> Context:
     """Switch to a new reseed attempt, and forget the results of the previous one.
 
-    A held member keeps its snapshot, because its data has not changed.  Commands that are in
-    progress are not cancelled here.
+    A member that is still held (kept stopped) keeps its snapshot, because its data has not changed.
+    Commands that are in progress are not cancelled here.
     """
     held = context.model.record.held is not None
     reseed = context.model.reseed
@@ -190,7 +190,7 @@ def fail_command(context: Context, kind: type[Order], reason: str) -> Context:
 def _handle_take_snapshot(context: Context, command: TakeSnapshot) -> Context:
     """Request a snapshot of the running etcd, unless there is one already.
 
-    The command is ignored if a later one has overtaken it, which has held or seeded the member.
+    Commands can arrive out of order.  This one is ignored if Hold or Seed has already arrived.
     """
     model = context.model
     overtaken = model.record.held is not None or _seed_was_accepted(model)
@@ -208,7 +208,7 @@ def _seed_was_accepted(model: Model) -> bool:
 
 
 def _handle_hold(context: Context, command: Hold) -> Context:
-    """Record the hold, which makes the chart stop etcd and keep it stopped."""
+    """Record that etcd must be stopped for a reseed, and stay stopped."""
     if context.model.reseed.accepted_seed_generation == command.generation:
         return context  # this command is late: Seed, which follows it, has already arrived
     context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
@@ -217,7 +217,7 @@ def _handle_hold(context: Context, command: Hold) -> Context:
 
 
 def _handle_measure_copy(context: Context) -> Context:
-    """Request a snapshot from a copy of the held member's data, unless it has a complete one."""
+    """Request a snapshot from a copy of the stopped member's data, unless a complete one exists."""
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
@@ -231,7 +231,7 @@ def _handle_measure_copy(context: Context) -> Context:
 
 
 def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
-    """Request the download of a backup into the held member's sandbox."""
+    """Request the download of a backup.  etcd must be held, which means stopped for a reseed."""
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
@@ -249,7 +249,7 @@ def _handle_fetch_backup(context: Context, command: FetchBackup) -> Context:
 
 
 def _handle_extend_snapshot(context: Context, command: ExtendSnapshot) -> Context:
-    """Request that the held member's snapshot is extended with revisions from the change log."""
+    """Request that revisions from the change log are added to the stopped member's snapshot."""
     model = context.model
     reseed = model.reseed
     if _seed_was_accepted(model):
@@ -281,11 +281,11 @@ def _has_complete_snapshot(reseed: Reseed) -> bool:
 
 
 def _handle_seed(context: Context, command: Seed) -> Context:
-    """Request that the chosen snapshot is restored as the seed, at most once per generation."""
+    """Request that a new cluster is seeded from the chosen snapshot, at most once per attempt."""
     model = context.model
     reseed = model.reseed
     if reseed.accepted_seed_generation == command.generation:
-        return context  # a repetition; one token must never create two clusters
+        return context  # a repetition; one cluster token must never create two clusters
     if model.record.held is None:
         return fail_command(context, Seed, "not held")
     if reseed.original is not None:
@@ -306,11 +306,11 @@ def _handle_release(context: Context, command: Release) -> Context:
 
 
 def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
-    """Keep a seed that became the current cluster, and undo the seed of an abandoned attempt.
+    """Keep the seed if its reseed has succeeded, and undo it if the reseed was abandoned.
 
-    A seed is a snapshot that was restored in place of the member's data.  If its generation is at
-    most that of the current cluster, it is now the member's own data.  Otherwise the original data
-    must be moved back.  A Seed command that has not been carried out yet is dropped.
+    A seed is a snapshot that was restored in place of the member's data.  Its reseed has succeeded
+    if the cluster has reached the seed's generation.  Otherwise the original data must be moved
+    back.  In both cases, a pending Seed command is dropped.
     """
     seed_generation = context.model.record.seeded
     if seed_generation != NOT_SEEDED and seed_generation <= cluster_generation:
@@ -320,7 +320,7 @@ def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
 
 
 def _clear_failure(context: Context, kind: type[Order]) -> Context:
-    """Forget the last failure if it was of a command of this kind."""
+    """Forget the last failure, if the command that failed was of this kind."""
     reseed: Reseed = context.model.reseed
     if reseed.failed != command_type_name(kind):
         return context
@@ -339,7 +339,7 @@ _STATE_BY_PHASE = {
 
 
 def plan_reseed_report(context: Context) -> Context:
-    """Send a reseed report if a command awaits one, or if the last report is out of date."""
+    """Report the reseed state if a command is unanswered, or if the state has changed."""
     model = context.model
     reseed = model.reseed
     if model.task is None or not model.link.subscribed:

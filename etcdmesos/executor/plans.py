@@ -79,11 +79,11 @@ def plan_start(context: Context) -> Context:
 
 
 def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
-    """Return the member that is listed before this one, if they bootstrap a cluster together.
+    """Return the previous member in `--initial-cluster`, if a new cluster is being bootstrapped.
 
-    A bootstrapping etcd opens its peer port, and asks every other member for up to 1 s before it
-    answers on that port.  Members that start at the same moment would all wait for that timeout,
-    so they start in the order of the list.
+    A bootstrapping etcd opens its peer port, but answers there only after it has queried the other
+    members, for up to 1 s each.  Members that start at the same moment would all wait for that
+    timeout, so they start in the order of the list.
     """
     bootstraps = spec.initial_cluster_state == "new" and not spec.data_from
     if not bootstraps:
@@ -179,8 +179,8 @@ def command_line(
 ) -> tuple[str, ...]:
     """Return all arguments for a member's etcd.  The scheduler's start-up test uses them too.
 
-    An option that the operator has set is not derived from `memory` and `disk` as well: etcd 3.6
-    refuses one that is given under both its old and its new name.
+    The raft log's limits are derived from `memory` and `disk`.  A limit that the operator has set
+    is skipped, because etcd 3.6 refuses an option that is given under both its old and new name.
     """
     set_by_operator = set(map(option_name, spec.options))
     log_limits = [
@@ -267,7 +267,7 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
         certificate=CERTIFICATE,
         key=key_file,
         authorities=AUTHORITIES,
-        # External members lack our members' name in their certificates.  "" requires no name.
+        # Peers normally need `members_name` in their certificates, but external members lack it.
         members_name="" if spec.any_peer else spec.members_name,
         version=version,
     )

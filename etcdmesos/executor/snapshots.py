@@ -48,7 +48,8 @@ def handle_snapshot_saved(context: Context) -> Context:
     reseed = model.reseed
     snapshot = event.snapshot
     if isinstance(context.ended, RunCopy):
-        # etcd on the copy has also applied the log entries that are not known to be committed.
+        # The snapshot is from an etcd that ran on a copy of the data.  That etcd has also applied
+        # the tail: the last log entries, which are not known to be committed.
         snapshot = evolve(snapshot, tail=context.ended.tail)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     message = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
@@ -58,7 +59,7 @@ def handle_snapshot_saved(context: Context) -> Context:
         if not reseed.measuring:
             return context  # the scheduler no longer wants it
         context = context.with_reseed(measuring=False, fetch=None)
-    # A snapshot for an earlier attempt is valid only if the hold has kept the data from changing.
+    # A snapshot for an earlier reseed attempt is valid only while etcd is kept stopped.
     outdated = event.generation != model.record.generation and model.record.held is None
     redundant = reseed.snapshot is not None and from_running_etcd
     attempt_is_over = reseed.released
@@ -89,8 +90,8 @@ def handle_snapshot_extended(context: Context) -> Context:
 def handle_extend_failure(context: Context, command: ExtendSnapshot, reason: str) -> Context:
     """Record that adding the change log's revisions to the snapshot failed.
 
-    The scheduler that asked also serves those revisions, so its exit may be the cause.  The failure
-    is therefore not reported to a scheduler that has taken over since.
+    The revisions are downloaded from the scheduler that sent the command.  If another scheduler has
+    taken over since, the failover may be the cause, so the failure is not reported.
     """
     if context.model.reseed.extend != command:
         return context  # the request was cancelled, or replaced by another
@@ -140,9 +141,10 @@ def plan_snapshot(context: Context) -> Context:
 
 
 def plan_snapshot_work(context: Context) -> Context:
-    """Produce the snapshot that the scheduler wants from a held member, and cancel unwanted work.
+    """Produce the requested snapshot while etcd is stopped for a reseed, and cancel unwanted work.
 
-    That means extending the snapshot, downloading a backup, or running etcd on a copy of the data.
+    There are three ways: add the change log to the existing snapshot, download a backup, or run
+    etcd on a copy of the data.
     """
     model = context.model
     reseed = model.reseed
@@ -157,7 +159,7 @@ def plan_snapshot_work(context: Context) -> Context:
         return context if operation else _start_extension(context, reseed.extend)
     if reseed.fetch is not None:
         return _plan_fetch(context, reseed.fetch)
-    # What remains is to run etcd on a copy.  That etcd uses the member's certificate, too.
+    # Otherwise, run etcd on a copy of the data.  That etcd needs the member's certificate, too.
     if operation or lacks_certificate(model):
         return context
     generation = model.record.generation
@@ -203,7 +205,7 @@ def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
     assert reseed.snapshot is not None
     assert model.spec is not None
     path = f"{FOLDER}/{command.generation}/extended.db"
-    # A second extension gets another file, because the first one may still become the seed.
+    # Do not overwrite the previous extended snapshot, which the scheduler may still choose.
     if reseed.extended is not None and reseed.extended.path == path:
         path = f"{FOLDER}/{command.generation}/extended-again.db"
     write = WriteExtended(
@@ -219,7 +221,7 @@ def _start_extension(context: Context, command: ExtendSnapshot) -> Context:
 def _plan_fetch(context: Context, command: FetchBackup) -> Context:
     """Download the backup from the scheduler, after cancelling any other work on the data.
 
-    That includes a download from another URL, because the scheduler that served it may be gone.
+    A download from another URL is cancelled too, because its scheduler may have exited.
     """
     generation = context.model.record.generation
     operation = context.model.under_way(*DATA_OPERATIONS)
@@ -242,7 +244,7 @@ def _plan_fetch(context: Context, command: FetchBackup) -> Context:
 
 
 def become_seed(context: Context) -> Context:
-    """End the hold after the seed was restored, so that etcd starts a new one-member cluster."""
+    """Let etcd start a new one-member cluster, now that the chosen snapshot has been restored."""
     seed = context.model.reseed.seed
     spec = context.model.spec
     assert seed is not None
@@ -285,7 +287,7 @@ def fail_seed(context: Context) -> Context:
 
 
 def plan_restore(context: Context) -> Context:
-    """Set the data aside and restore the chosen snapshot, or cancel a seed that is not wanted."""
+    """Set the data aside and restore the chosen snapshot.  Stop if the Seed was cancelled."""
     model = context.model
     reseed = model.reseed
     spec = model.spec
@@ -299,7 +301,7 @@ def plan_restore(context: Context) -> Context:
     space = reclaimable_space(model)
     assert chosen is not None
     if reseed.snapshot is not None and chosen != reseed.snapshot:
-        # The extended snapshot was chosen, so the plain one may be deleted to free space.
+        # The chosen snapshot includes the change log.  The one without it may be deleted for space.
         space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
     # Remember the member as it is now, so that the seed can be undone.
     original = OriginalMember(

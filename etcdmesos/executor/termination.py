@@ -53,7 +53,7 @@ def refuse_task(context: Context) -> Context:
 
 
 def refuse_second_task(context: Context) -> Context:
-    """Fail a second task without disturbing the first task's member."""
+    """Fail a second task, because an executor runs only one member.  The first task continues."""
     event = event_of(context, TaskLaunched)
     task = context.model.task
     if task is not None and task.id == event.task_id:

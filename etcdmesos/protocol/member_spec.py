@@ -193,7 +193,7 @@ def is_drain_kill(grace_seconds: float | None, task_grace_seconds: float) -> boo
     """Return whether a KILL with this grace period comes from DRAIN_AGENT, not from the scheduler.
 
     A draining agent sends KILL to all executors at once, and does not enforce it.  That KILL has no
-    kill policy, or a shorter one than the task's own.  The scheduler's KILL is never shorter.
+    grace period, or a shorter one than the task's.  The scheduler never sends a shorter one.
     """
     return grace_seconds is None or grace_seconds < task_grace_seconds
 
@@ -219,7 +219,7 @@ def generation_of(path: str) -> int:
 def oldest_to_keep(paths: Iterable[str]) -> int:
     """Return the oldest generation whose files must be kept, or 0 if all must be kept.
 
-    `paths` are files that reseeds left.  Those of the newest GENERATIONS_KEPT generations stay.
+    `paths` are files that reseeds left.  The newest GENERATIONS_KEPT generations keep their files.
     """
     no_generation = 0
     generations = sorted({generation_of(path) for path in paths} - {no_generation})

@@ -568,7 +568,7 @@ def encode(message: Message) -> bytes:
 
 
 def _omit_empty_newer_fields(fields: dict[str, Any]) -> dict[str, Any]:
-    """Return `fields` without the empty ones that earlier versions would reject, recursively."""
+    """Drop newer fields that are empty, at any depth.  Earlier versions reject unknown fields."""
     return {
         name: _omit_empty_newer_fields(value) if isinstance(value, dict) else value
         for name, value in fields.items()

@@ -26,9 +26,9 @@ from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context:
     """Store the cluster that a lookup has found.
 
-    The front is the server that clients connect to.  It is restarted when the members that it knows
-    differ from the cluster's.  A front that syncs etcd's member list learns of a change itself, so
-    it is recorded as knowing the new members.
+    The front is the server that clients connect to.  It is restarted if `running.cluster` has other
+    members than the cluster.  A front that syncs etcd's member list needs no restart, so its
+    `running.cluster` is updated here.
     """
     cluster = event.cluster
     running = context.model.running
@@ -47,7 +47,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
 
 
 def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
-    """Store the cluster, and forget the checks of former members."""
+    """Store the cluster, and forget the health check results of former members."""
     checks = context.model.checks
     current_checks = {
         endpoint: checks[endpoint]
@@ -58,9 +58,9 @@ def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
 
 
 def _front_learns_members(settings: Settings, running: RunningFront, cluster: Cluster) -> bool:
-    """Return whether the running front learns the members of `cluster` without a restart.
+    """Return whether the front (the server for clients) learns the new members without a restart.
 
-    It must sync the member list, and still know at least one member that it can ask.
+    The front must sync etcd's member list, and at least one of its endpoints must still be valid.
     """
     previous = running.cluster
     # With authentication on, etcd does not send the member list to a front.
@@ -72,10 +72,10 @@ def _front_learns_members(settings: Settings, running: RunningFront, cluster: Cl
 
 
 def _front_syncs_members(settings: Settings, running: RunningFront) -> bool:
-    """Return whether the running front updates its endpoints from etcd's member list.
+    """Return whether the front (the server for clients) reads its endpoints from the member list.
 
-    It does not if the list has other addresses than those that the front was started with, or if
-    the front was started without some failing members.
+    Syncing is off if the front was started with other addresses than etcd lists, or if failing
+    members were left out.
     """
     configured_to_sync = settings.front.syncs_members and running.kind is settings.front.kind
     uses_listed_addresses = running.cluster.as_listed
@@ -100,9 +100,9 @@ def handle_cluster_not_found(
 def handle_front_failure(
     context: Context, event: proxy.FrontExited | CommandFailed[proxy.StartFront]
 ) -> Context:
-    """Handle a front that exited unexpectedly or failed to start, and delay the next start.
+    """Schedule a restart after the front (the server for clients) crashed or failed to start.
 
-    The delay doubles with each front in a row that fails soon after its start.
+    The delay doubles each time that the front fails soon after its start.
     """
     model = context.model
     settings = model.settings
@@ -120,14 +120,14 @@ def handle_front_failure(
 
 
 def handle_front_stopped(context: Context) -> Context:
-    """Record that no front is running."""
+    """Record that the front, which is the server for clients, is not running."""
     return context.update(running=None)
 
 
 def handle_front_checked(
     context: Context, event: proxy.FrontChecked | CommandFailed[proxy.CheckFront]
 ) -> Context:
-    """Count the health checks that the front fails in a row while the cluster responds."""
+    """Count the consecutive failed health checks of the front, the server for clients."""
     model = context.model
     running = model.running
     check = event.command if isinstance(event, CommandFailed) else event
@@ -149,7 +149,7 @@ def handle_front_checked(
 def handle_member_checked(
     context: Context, event: proxy.MemberChecked | CommandFailed[proxy.CheckMember]
 ) -> Context:
-    """Store the result of a member's check."""
+    """Store the result of a member's health check."""
     model = context.model
     if isinstance(event, CommandFailed):
         endpoint = event.command.endpoint
@@ -172,7 +172,7 @@ def handle_routes_set(context: Context, event: proxy.RoutesSet) -> Context:
 
 
 def handle_stop_asked(context: Context, event: proxy.StopAsked) -> Context:
-    """Store the first signal, which is forwarded to the front."""
+    """Store the first signal that asks the proxy to exit.  Its etcd process gets the same one."""
     return context.update(exit_signal=context.model.exit_signal or event.signal)
 
 
@@ -187,17 +187,17 @@ def is_tcp_front(context: Context) -> bool:
 
 
 def may_start_front(context: Context) -> bool:
-    """Return whether the current cluster is known, and the front's restart delay has passed."""
+    """Return whether the cluster is known, and the server for clients is due to be started."""
     return context.model.cluster is not None and context.now >= context.model.start_at
 
 
 def front_must_stop(context: Context) -> bool:
-    """Return whether the front must be stopped, either to exit or to restart it."""
+    """Return whether the server for clients must stop, for the proxy's exit or for a restart."""
     return exit_requested(context) or bool(_restart_reason(context.model))
 
 
 def _restart_reason(model: Model) -> str:
-    """Return why the front must be restarted, or "" if it can keep running."""
+    """Return why the front (the server for clients) must restart, or "" if it need not."""
     cluster = model.cluster
     running = model.running
     settings = model.settings
@@ -228,7 +228,7 @@ def _restart_reason(model: Model) -> str:
 
 
 def _front_is_unhealthy(model: Model) -> bool:
-    """Return whether the running front has failed too many health checks in a row."""
+    """Return whether the server for clients has failed too many health checks in a row."""
     return (
         model.running is not None
         and model.running.failed_checks >= model.settings.max_failed_checks
@@ -236,11 +236,11 @@ def _front_is_unhealthy(model: Model) -> bool:
 
 
 def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
-    """Return the IDs of the failing members that an etcd front would keep sending clients to.
+    """Return the IDs of failing members that etcd's proxy or gateway would not avoid by itself.
 
-    Every front skips a member that is down, but only grpc-proxy skips an unresponsive one, and none
-    skips a member without a leader.  A member counts only if it has failed for some time while
-    another passed, so that an election omits none.
+    All of these servers skip a member that is down.  Only grpc-proxy skips an unresponsive member,
+    and none skips a member without a leader.  All members fail during an election, so a member
+    counts only if it has failed for some time while another was healthy.
     """
     undetected_conditions = {Condition.NO_LEADER}
     if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
@@ -254,7 +254,7 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
 
 
 def start_front(context: Context) -> Context:
-    """Start an etcd front for the current cluster, without the members that keep failing."""
+    """Start etcd's proxy or gateway for the current cluster, without members that keep failing."""
     model = context.model
     now = context.now
     cluster = model.cluster
@@ -280,11 +280,10 @@ def start_front(context: Context) -> Context:
 
 
 def stop_front(context: Context) -> Context:
-    """Signal the front to stop gracefully, because it has open connections.
+    """Signal the front (the server for clients) to stop gracefully, as it has open connections.
 
     A front either uses TLS to all members, or only to those with https:// URLs (`by_scheme`).  The
-    right choice is found by trial: if this front failed its health checks, the next tries the
-    other.
+    right choice is found by trial: if the health checks failed, the next front uses the other mode.
     """
     model = context.model
     if _front_is_unhealthy(model):
@@ -313,7 +312,7 @@ def await_restart_delay(context: Context) -> Context:
 
 
 def check_front(context: Context) -> Context:
-    """Periodically send a health check through the front."""
+    """Periodically send a health check through the front, the server that clients connect to."""
     model = context.model
     running = model.running
     assert running is not None
@@ -337,7 +336,7 @@ def check_members(context: Context) -> Context:
 
 
 def set_routes(context: Context) -> Context:
-    """Send the routes to the tcp front if they have changed."""
+    """Tell the proxy's TCP forwarder which members to use, if that has changed."""
     model = context.model
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
@@ -348,7 +347,7 @@ def set_routes(context: Context) -> Context:
 
 
 def kill_front(context: Context) -> Context:
-    """After the grace period, send SIGKILL until the front exits."""
+    """After the grace period, send SIGKILL until the front (the server for clients) exits."""
     model = context.model
     if context.now < model.kill_at:
         return context.wake_by(model.kill_at)

@@ -50,7 +50,7 @@ class Front:
     """The kind of front to use instead if etcd's authentication is enabled."""
 
     def kind_for(self, cluster: Cluster) -> FrontKind:
-        """Return the kind of front to run for `cluster`, which may not be the configured one."""
+        """Return the kind of server to run for `cluster`.  It may not be the configured kind."""
         uses_advertised_addresses = cluster.as_listed
         if self.kind is FrontKind.V2_PROXY and not uses_advertised_addresses:
             # The v2 proxy always uses the addresses that the members advertise.  A loopback address
@@ -81,7 +81,7 @@ class Front:
                     *self.options,
                 )
                 # Syncing replaces the endpoints with the addresses in etcd's member list, so it is
-                # used only if those are the right ones.
+                # used only if those addresses are usable unchanged (`as_listed`).
                 may_sync = self.syncs_members and cluster.as_listed
                 return (*arguments, f"{AUTO_SYNC}=1s") if may_sync else arguments
             case FrontKind.GATEWAY:
@@ -116,7 +116,7 @@ AUTO_SYNC = "--endpoints-auto-sync-interval"
 
 
 def front_is_healthy(kind: FrontKind, status: int, body: bytes, *, has_users: bool) -> bool:
-    """Return whether this response to GET /health shows that the front works.
+    """Return whether this response to GET /health shows that the front (proxy or gateway) works.
 
     A status other than 200 does not always mean that the front is broken:
 

@@ -97,7 +97,7 @@ def updated_health(previous: Health | None, condition: Condition, now: float) ->
 
 
 def failed_alone(health: Health, checks: Checks, seconds: float) -> bool:
-    """Return whether a member failed its checks for `seconds` while another passed all of its own.
+    """Return whether a member kept failing its checks for `seconds` while another kept passing.
 
     An election never makes this true, because all members fail together during it.
     """
@@ -119,7 +119,7 @@ def should_disconnect(health: Health, checks: Checks) -> bool:
 
 
 def has_unconfirmed_failure(checks: Checks) -> bool:
-    """Return whether a member fails its checks, but its clients are not to be disconnected yet."""
+    """Return whether a member fails its checks, but not yet clearly enough to drop its clients."""
     return any(
         not health.passing and not should_disconnect(health, checks) for health in checks.values()
     )
@@ -128,9 +128,9 @@ def has_unconfirmed_failure(checks: Checks) -> bool:
 def routes(checks: Checks, avoided: Set[str]) -> Routes:
     """Return the endpoints that get new connections, and those that keep their connections.
 
-    The scheduler advises against the member IDs in `avoided`.  They are still used if no other
-    member passes, because the scheduler may be the one that is cut off.  Degraded members are the
-    last resort, so that a cluster that is only slow does not block clients.
+    The scheduler advises against the members in `avoided`.  They are still used if no other member
+    passes its checks, because the scheduler itself may be cut off.  Degraded members are the last
+    resort, so that clients can still use a slow cluster.
     """
     passing = [endpoint for endpoint, health in checks.items() if health.passing]
     preferred = [endpoint for endpoint in passing if endpoint.member_id not in avoided]
