@@ -6,14 +6,14 @@ import re
 
 import pytest
 
-from tests.cluster.test_orders import ToldStage
+from tests.cluster.stage_history import StageWithHistory
 from tests.cluster.test_scripts import opening
 
 RESTARTING = "given healthy\nrunning etcd-2 sandbox=/b\nrestart etcd-2\nkilled etcd-2"
 
 
 def events(story: str) -> list[dict]:
-    stage = ToldStage()
+    stage = StageWithHistory()
     stage.play(story)
     return [entry.shown() for entry in stage.events.since(None)[0]]
 

@@ -34,7 +34,7 @@ from etcdmesos.mesos.resources import Resource, as_reserved, as_volume, volume_i
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
-from tests.cluster.test_orders import ToldStage
+from tests.cluster.stage_history import StageWithHistory
 
 DAY = 86400.0
 MEMBERS = [make.member(n, agent, volume=512.0, sandbox="/s") for n, agent in enumerate("abc", 1)]
@@ -170,14 +170,14 @@ def test_a_volume_is_gone_with_its_agent() -> None:
         assert len(after.model.record.volumes_left) == kept
 
 
-def on_volumes() -> ToldStage:
+def on_volumes() -> StageWithHistory:
     """A healthy cluster with volumes, and its history."""
-    stage = ToldStage()
+    stage = StageWithHistory()
     stage.play("given healthy role=etcd volume=512\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     return stage
 
 
-def history(stage: ToldStage) -> list[str]:
+def history(stage: StageWithHistory) -> list[str]:
     return [entry.happening.text for entry in stage.events.since(None)[0]]
 
 
