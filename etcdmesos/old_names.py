@@ -75,7 +75,7 @@ class _Finder:
 class _Moved:
     """A loader that makes the old path and the new path refer to the same module object."""
 
-    used = False
+    old_path_imported = False
     """Whether this program has imported anything by an old path."""
 
     def __init__(self, old: str, new: str) -> None:
@@ -84,18 +84,21 @@ class _Moved:
         self._spec: importlib.machinery.ModuleSpec | None = None
 
     def create_module(self, _: importlib.machinery.ModuleSpec) -> ModuleType:
-        """Warn about the old path, and return the module at the new path."""
+        """Return the module at the new path, with a warning.
+
+        The first such import also makes all loaded modules accept old argument names.
+        """
         _warn(self._old, self._new)
-        if not _Moved.used:
+        if not _Moved.old_path_imported:
             # The program was written for an old release, so it may use old argument names, too.
             # Wrap the modules that are loaded already.  `_WithOldNames` wraps the later ones.
-            _Moved.used = True
+            _Moved.old_path_imported = True
             for name, loaded in tuple(sys.modules.items()):
                 is_alias = name != loaded.__name__
                 if not is_alias and name.startswith("etcdmesos."):
                     add_old_arguments(loaded)
         module = importlib.import_module(self._new)
-        self._spec = module.__spec__
+        self._spec = module.__spec__  # importlib overwrites it before `exec_module`
         return module
 
     def exec_module(self, module: ModuleType) -> None:
@@ -115,7 +118,9 @@ class _WithOldNames:
         """Run the module's code, and then add its old names."""
         self._loader.exec_module(module)
         add_old_names(module)
-        if _Moved.used:  # only a program that imports by old paths can use old argument names
+        if (
+            _Moved.old_path_imported
+        ):  # only a program that imports by old paths can use old argument names
             add_old_arguments(module)
 
     # Tracebacks omit the frames of Python's import machinery, which they recognize by this name.
@@ -139,12 +144,21 @@ def add_old_names(module: ModuleType) -> None:
 
 def add_old_arguments(module: ModuleType) -> None:
     """Wrap the functions and classes of `module`, so that they accept old argument names."""
-    # A renamed attrs field is also a renamed argument of its class's constructor.
+    _accept_old_field_names(module)
+    _accept_old_argument_names(module)
+
+
+def _accept_old_field_names(module: ModuleType) -> None:
+    """Make the constructors of the attrs classes in `module` accept the old names of fields."""
     for class_path, cls in _classes(module, released_names.MEMBERS):
         fields = {field.name for field in getattr(cls, "__attrs_attrs__", ())}
-        members = released_names.MEMBERS[class_path]
-        if renamed_fields := {old: new for old, new in members.items() if new in fields}:
+        old_attributes = released_names.MEMBERS[class_path]
+        if renamed_fields := {old: new for old, new in old_attributes.items() if new in fields}:
             cls.__init__ = _accepting_old_names(cls.__init__, renamed_fields)
+
+
+def _accept_old_argument_names(module: ModuleType) -> None:
+    """Wrap each callable of `module` that is listed in `released_names.ARGUMENTS`."""
     for path, arguments in released_names.ARGUMENTS.items():
         # The path is `module:function`, `module:Class` or `module:Class.method`.
         if path.startswith(f"{module.__name__}:"):

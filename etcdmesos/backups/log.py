@@ -161,12 +161,15 @@ class Log:
         return history.last_reachable_revision((extent for extent, _ in segments), after)
 
     def end(self) -> Mark:
-        """Return the newest revision that the cluster is known to have had, even beyond a gap."""
+        """Return the newest revision in any backup or log segment.
+
+        It cannot be restored if an earlier segment is missing.
+        """
         if self.backups:
             newest_backup = Mark(self.backups[0].revision, self.backups[0].taken_at)
         else:
             newest_backup = Mark(revision=0, at=0.0)
-        segments = self.by_revision(newest_backup.revision).segments
+        segments = self.by_revision(after=newest_backup.revision).segments
         return max([newest_backup, *map(_end_mark, segments)])
 
     def expected_end(self, after: int) -> int:

@@ -16,9 +16,10 @@ MAX_SKEW_SECONDS = 5.0
 def final_extents(extents: Collection[Extent]) -> set[Extent]:
     """Return the log segments that no other segment continues, in both revision and time.
 
-    If such a segment reports a jump of the system clock, no later segment shows that the clock
-    jumped back.  It is then unknown whether the time before or after the jump was right.
+    The caller looks for jumps of the system clock in them.  No later segment shows whether the
+    clock jumped back, so the time before the jump or the time after it may be the right one.
     """
+    # Starts and ends are (revision, time).  A segment that covers no time continues no other.
     starts = {(extent.after, extent.since) for extent in extents if extent.since < extent.until}
     return {extent for extent in extents if (extent.last, extent.until) not in starts}
 

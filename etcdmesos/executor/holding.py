@@ -220,13 +220,15 @@ def discard_old_snapshots(context: Context) -> Context:
 
 
 def _unused_paths(model: Model, paths: Iterable[str], *, below_generation: int) -> tuple[str, ...]:
-    """Return the `paths` below that generation, except snapshots that may still be restored.
+    """Return the `paths` of earlier generations, except snapshots that may still be restored.
 
     A path without a generation in its name (generation 0) is never returned.
     """
     reseed = model.reseed
-    snapshot_before_seed = reseed.original.snapshot if reseed.original is not None else None
-    possible_seeds = (reseed.snapshot, reseed.extended, snapshot_before_seed)
+    # A seed may be undone, and the next attempt then needs the snapshot of the member's own data.
+    own_data_snapshot = reseed.original.snapshot if reseed.original is not None else None
+    snapshot_with_log = reseed.extended
+    possible_seeds = (reseed.snapshot, snapshot_with_log, own_data_snapshot)
     needed = {snapshot.path for snapshot in possible_seeds if snapshot}
     return tuple(
         path for path in paths if 0 < generation_of(path) < below_generation and path not in needed

@@ -91,7 +91,7 @@ class ErasableStore(RecordStore[R], Protocol[R]):
         """Rename the stored data, even if it is unreadable, and return the new name.
 
         Raises SaveUnknown if the response was lost, and StoreUnavailable if nothing was done or
-        nothing is stored.  May raise SaveConflict if this object has last seen other data.
+        nothing is stored.  May raise SaveConflict if the data has changed since the last read.
         """
         ...
 

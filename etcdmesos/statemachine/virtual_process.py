@@ -388,11 +388,12 @@ class VirtualProcess:
         If the process has died, it restarts.  Otherwise it gets the loop's next urgent event.  If
         there is none, a command that the environment declares `instant` completes.
         """
-        turn = self.loop.take(event, self.now)
+        # The loop is a generator that yields each I/O request, and is resumed with the response.
+        io_requests = self.loop.take(event, self.now)
         response = None
         try:
             while True:
-                response = self.do(turn.send(response))
+                response = self.do(io_requests.send(response))
         except StopIteration:
             downtime = None  # the process has survived the step
         except _Killed as killed:

@@ -25,9 +25,11 @@ RETRY_SECONDS = 30.0
 
 def unlisted_logs(model: Model) -> tuple[str, ...]:
     """Return the names of the backups whose log folders have not been listed, newest first."""
-    open_backup = model.follower.base  # its folder receives new segments, so those are known
-    listed = model.follower.older
-    return _unlisted(installation(model), listed, open_backup.name if open_backup else "")
+    change_log = model.follower
+    open_backup = change_log.base  # its folder receives new segments, so those are known
+    listed_folders = change_log.older
+    own_backups = installation(model)
+    return _unlisted(own_backups, listed_folders, open_backup.name if open_backup else "")
 
 
 @memoised

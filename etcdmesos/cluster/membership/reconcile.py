@@ -19,7 +19,12 @@ from etcdmesos.cluster.membership.changes import (
     request_member_list,
 )
 from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
-from etcdmesos.cluster.membership.next_change import Blocked, next_change, should_add_learner
+from etcdmesos.cluster.membership.next_change import (
+    Blocked,
+    NextChange,
+    next_change,
+    should_add_learner,
+)
 from etcdmesos.cluster.membership.planned_restart import next_member_to_stop, stop_for_restart
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import Repair, unlisted_member_removal
@@ -156,6 +161,11 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
         context, must_wait = compare_before_adding(context)
         if must_wait:
             return context
+    return _start_prepared_change(context, upcoming, state)
+
+
+def _start_prepared_change(context: Context, upcoming: NextChange, state: Assessment) -> Context:
+    """Start the membership change `upcoming`.  If none is needed, start a planned restart."""
     match upcoming:
         case Repair():
             return _start_repair(context, upcoming)
@@ -165,8 +175,7 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
             return _add_external_learner(context, upcoming, state)
         case Blocked(until=float(until)):
             return context.wake_by(until)
-        # A planned restart begins only when no membership change is needed.
-        case None if (member := next_member_to_stop(model, state, context.now)) is not None:
+        case None if (member := next_member_to_stop(context.model, state, context.now)) is not None:
             return transfer_leadership_before_stop(context, member, state) or stop_for_restart(
                 context, member
             )

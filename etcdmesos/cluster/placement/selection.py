@@ -88,7 +88,7 @@ def select(
         kinds=_agent_kinds(eligible, constraints, used_values),
         used_values=used_values,
         zones=Counter((member.region, member.zone) for member in placed),
-        members=Counter(member.agent_id for member in placed),
+        members_per_agent=Counter(member.agent_id for member in placed),
     )
     search.extend_to(min(count, _max_placeable(eligible, constraints, used_values)))
     return search.best
@@ -106,11 +106,11 @@ class _Search:
     """Each constraint has a list of the values of all members placed so far."""
     zones: Counter[tuple[str, str]]
     """This counts the existing and the chosen members in each zone."""
-    members: Counter[str]
+    members_per_agent: Counter[str]
     """This counts the existing and the chosen members on each agent."""
     chosen: list[Candidate] = field(factory=list)
     best: tuple[Candidate, ...] = ()
-    used: Counter[str] = field(factory=Counter)
+    chosen_per_agent: Counter[str] = field(factory=Counter)
     """This counts only the chosen members on each agent."""
     dead_ends: set[frozenset[tuple[ConstraintValues, int]]] = field(factory=set)
     """The search cannot complete these choices.  Each is a number of agents of each kind."""
@@ -143,7 +143,7 @@ class _Search:
 
         Agents of one kind are alike to the constraints, so only the best of each kind is tried.
         """
-        with_room = [c for c in self.candidates if self.used[c.agent_id] < c.room]
+        with_room = [c for c in self.candidates if self.chosen_per_agent[c.agent_id] < c.room]
         tried_kinds: set[ConstraintValues] = set()
         for candidate in sorted(with_room, key=self._rank):
             kind = self.kinds[candidate.agent_id]
@@ -158,7 +158,7 @@ class _Search:
             candidate.avoided,
             candidate.leaving,
             self.zones[candidate.zone],
-            self.members[candidate.agent_id],
+            self.members_per_agent[candidate.agent_id],
             candidate.backed_off,
             -candidate.spare,
             candidate.agent_id,
@@ -172,9 +172,10 @@ class _Search:
     def _push(self, candidate: Candidate) -> None:
         """Add `candidate` to the current choice, and count its member."""
         self.chosen.append(candidate)
+        # Each constraint looks at one value of the agent, such as its rack.
         for value, values in zip(candidate.values, self.used_values, strict=True):
             values.append(value)
-        for counter in (self.members, self.used):
+        for counter in (self.members_per_agent, self.chosen_per_agent):
             counter[candidate.agent_id] += 1
         self.zones[candidate.zone] += 1
 
@@ -183,7 +184,7 @@ class _Search:
         candidate = self.chosen.pop()
         for values in self.used_values:
             values.pop()
-        for counter in (self.members, self.used):
+        for counter in (self.members_per_agent, self.chosen_per_agent):
             counter[candidate.agent_id] -= 1
         self.zones[candidate.zone] -= 1
 

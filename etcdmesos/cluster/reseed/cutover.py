@@ -24,18 +24,11 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
     record = model.record
     view = model.member_view(seed.name)
     assert view.latest is not None
-    reseeds = (*record.reseeds, _reseed_history_entry(model, reseed, seed, context.now))
-    history: dict[str, Any] = {
-        "reseeds": reseeds[-MAX_RECOVERY_HISTORY:],
-        "reseed_count": record.reseed_count + 1,
-    }
-    if reseed.cluster_was_serving and reseed.point is not None:
-        # This was a rollback, which the history lists as a restore instead of a reseed.
-        entry = _rollback_history_entry(model, reseed, reseed.point, seed, context.now)
-        history = {"restores": (*record.restores, entry)[-MAX_RECOVERY_HISTORY:]}
+    history = _history_fields(model, reseed, seed, context.now)
+    is_rollback = reseed.cluster_was_serving
     # After a rollback, do not keep the other members' volumes.  The undo backup has their data, and
     # their agents may have no room for a second volume.
-    keep_seconds = 0.0 if reseed.cluster_was_serving else model.settings.keep_for
+    keep_seconds = 0.0 if is_rollback else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
     # Remember the former members whose data is kept, as it may have writes that the seed lacks.
     context = with_leftovers(
@@ -49,6 +42,19 @@ def cut_over(context: Context, reseed: Reseed, seed: Member) -> Context:
         highest_revision=max(record.highest_revision, view.latest.revision),
         **history,
     )
+
+
+def _history_fields(model: Model, reseed: Reseed, seed: Member, now: float) -> dict[str, Any]:
+    """Return the changes that add `reseed` to the record's list of reseeds, or of restores.
+
+    A rollback of a running cluster to a backup is carried out as a reseed, but listed as a restore.
+    """
+    record = model.record
+    if reseed.cluster_was_serving and reseed.point is not None:
+        entry = _rollback_history_entry(model, reseed, reseed.point, seed, now)
+        return {"restores": (*record.restores, entry)[-MAX_RECOVERY_HISTORY:]}
+    reseeds = (*record.reseeds, _reseed_history_entry(model, reseed, seed, now))
+    return {"reseeds": reseeds[-MAX_RECOVERY_HISTORY:], "reseed_count": record.reseed_count + 1}
 
 
 def _reseed_history_entry(

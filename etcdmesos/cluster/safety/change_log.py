@@ -86,15 +86,16 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
 
     The caller has already found that the backup alone is not newer.
     """
-    reseed, search = model.record.reseed, search_for(model, member)
+    reseed = model.record.reseed
+    search = search_for(model, member)  # how far the log can extend the member's snapshot
     if reseed is None or search is None or NOT_RESTORED in reseed.failures:
         return False
     if search.continuation.last > revision:
-        # The snapshot lacks writes of the log.  Use the backup only if adding them has failed.
+        # The log has newer writes.  Use the backup only if adding them to the snapshot has failed.
         return NOT_EXTENDED in reseed.failures
     # The log has no changes to etcd's users.  A backup later than the snapshot may have some.
-    own_revision = search.continuation.after
-    return backup.revision > own_revision and _users_may_differ(model, backup, own_revision)
+    before_extension = search.continuation.after  # the revision without those added from the log
+    return backup.revision > before_extension and _users_may_differ(model, backup, before_extension)
 
 
 def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
