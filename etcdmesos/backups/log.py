@@ -359,7 +359,10 @@ class Log:
         return mark
 
     def is_ambiguous(self, at: float, mark: Mark) -> bool:
-        """Return whether a clock jumped, so that `at` may mean another revision than `mark`."""
+        """Return whether the Unix time `at` could also refer to a revision other than `mark`'s.
+
+        That happens if the system clock jumped: two segments may then cover the same time.
+        """
         segments = self.by_time(at, at).segments
         covered_twice = times.occurs_twice([extent for extent, _ in segments], at, mark.revision)
         return covered_twice or times.during_step(self._final_headers(segments), at, mark.at)

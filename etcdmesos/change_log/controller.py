@@ -409,8 +409,9 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
 def _watch_is_restarting(model: Follower) -> bool:
     """Return whether the watch is about to restart, which replaces the revisions in memory."""
     member = model.situation.member
-    read_in_progress = model.under_way(ReadChanges)
-    restart_sent = read_in_progress is not None and bool(read_in_progress.restart_at)
+    pending_read = model.under_way(ReadChanges)
+    restart_sent = pending_read is not None and bool(pending_read.restart_at)
+    # To fill a gap in the log, the next read restarts the watch at an earlier revision.
     return restart_sent or (member is not None and _should_refill_gap(model, member.revision))
 
 

@@ -104,13 +104,8 @@ def _hold_deadline(model: Model, offer_id: str) -> float:
     return received_at + hold_seconds
 
 
-def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
-    """Decline the offers that are unusable or were held too long, and retry failed declines.
-
-    `placing` says whether a new member needs an offer.  Offers from `restart_hosts` count as
-    usable, because members will restart with their data there.
-    """
-    staying = _staying_members(context) if placing and context.model.offers else []
+def _record_unusable_agents(context: Context, placing: bool, staying: list[Member]) -> Context:
+    """Remember which agents' offers do not fit a new member, and why, before they are declined."""
     crowded = _crowded_agents(context.model) if placing else {}
     ruled_out = _ruled_out_agents(context, staying, crowded) if placing else {}
     search = context.model.offer_search
@@ -118,6 +113,17 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
         context = context.update_offer_search(
             ruled_out=ruled_out, blocked_by_former_members=crowded
         )
+    return context
+
+
+def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[str]) -> Context:
+    """Decline the offers that are unusable or were held too long, and retry failed declines.
+
+    `placing` says whether a new member needs an offer.  Offers from `restart_hosts` count as
+    usable, because members will restart with their data there.
+    """
+    staying = _staying_members(context) if placing and context.model.offers else []
+    context = _record_unusable_agents(context, placing, staying)
     model = context.model
     settings = context.model.settings
     if not model.offers and not model.offers_to_decline:
@@ -126,10 +132,10 @@ def _decline_offers(context: Context, placing: bool, restart_hosts: Collection[s
         offer_id for offer_id, at in model.offers_to_decline.items() if at <= context.now
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
-    unreserved = without(model.offers, *model.reserved_offers())
+    unassigned = without(model.offers, *model.reserved_offers())
     unusable = [
         offer_id
-        for offer_id, held in unreserved.items()
+        for offer_id, held in unassigned.items()
         if held.offer.address not in restart_hosts
         and not (placing and _may_host_new_member(model, offer_id, staying))
     ]

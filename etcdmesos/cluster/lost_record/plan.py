@@ -89,16 +89,16 @@ def _set_record_aside(context: Context) -> Context:
     allowed = model.settings.run_mode is RunMode.REBUILD and model.may_change_record
     if not allowed or is_half_rebuilt(model.record):
         return context
+    not_loaded = StoreLink(loaded=False, rebuilding=True)  # nothing is saved in this state
     if model.store.rebuilding:
-        # Right after loading, the empty record must be saved once, to note that a cluster existed.
-        # Then mark the record as not loaded, so that nothing else is saved in it.
+        # The step that loads an empty record must still save it, to note that a cluster existed.
         just_loaded = isinstance(context.event, RecordLoaded)
-        return context if just_loaded else context.update(store=StoreLink(rebuilding=True))
+        return context if just_loaded else context.update(store=not_loaded)
     if not newer_than_record(model):
         return context
     # What was read from the master and from etcd may be outdated too.
     return context.update(
-        store=StoreLink(rebuilding=True),
+        store=not_loaded,
         mesos=evolve(model.mesos, master_state=None, read_state_at=context.now),
         membership=MembershipView(),
         operator_task=OperatorTask(),

@@ -181,12 +181,18 @@ def _may_be_reachable(peer_urls: tuple[str, ...], settings: Settings) -> bool:
     return not all(map(is_loopback_url, peer_urls))
 
 
-def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
-    """Yield a blocker for each etcd option in which new members would differ from `cluster`."""
-    own_options = {}
+def _options_of_new_members(model: Model) -> dict[str, str]:
+    """Return the etcd options that a new member would get, by name."""
+    options = {}
     for option in etcd_options(model.record, model.settings):
         name, _, value = option.removeprefix("--").partition("=")
-        own_options[name] = value
+        options[name] = value
+    return options
+
+
+def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
+    """Yield a blocker for each etcd option in which new members would differ from `cluster`."""
+    own_options = _options_of_new_members(model)
     compacts_by_revision = cluster.option("auto-compaction-mode") == "revision"
     compaction_options = (
         ("auto-compaction-mode", "auto-compaction-retention") if compacts_by_revision else ()
@@ -197,7 +203,7 @@ def _option_blockers(model: Model, cluster: FoundCluster) -> Iterator[Reason]:
         # If the external members' options cannot be read, assume that they match.
         external_value = cluster.option(name) or (default if cluster.reports_options else own_value)
         if (name, external_value) == ("max-txn-ops", str(MAX_MEASURED_TXN_OPS)):
-            # The measurement stops at this value, so the real limit may be higher.
+            # The scheduler tests the external cluster's limit only up to here, so it may be higher.
             if not own_value.isdecimal() or int(own_value) < MAX_MEASURED_TXN_OPS:
                 yield Reason(Code.OUTSIDERS_TXN_OPS, least=MAX_MEASURED_TXN_OPS, given=own_value)
         elif external_value != own_value:

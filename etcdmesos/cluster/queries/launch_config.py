@@ -74,8 +74,8 @@ def _launch_config(settings: Settings, options: Sequence[str], tls: str = "") ->
 def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     """Return the programs, resources and options of the member's task, as far as they are known.
 
-    They are normally saved in `task.given`.  A rebuilt record lacks them, and so does a record of
-    release 4a3379c.  The user and the resources then come from the master's state.
+    They are normally saved with the task, in `given`.  A rebuilt record lacks them, and so does a
+    record of the first release.  The user and the resources then come from the master's state.
     """
     task, master_state, settings = member.tasks[-1], model.mesos.master_state, model.settings
     if task.given or master_state is None:
@@ -83,7 +83,7 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     for framework in master_state.frameworks:
         for listed in (*framework.tasks, *framework.completed):
             if (framework.id, listed.id) == (model.record.framework_id, task.id):
-                # Unlike the master's amounts, ours include the executor and exclude the volume.
+                # To match the flags, add the executor's share and subtract the persistent volume.
                 corrections = {
                     "cpus": settings.executor_cpus,
                     "mem": settings.executor_memory,

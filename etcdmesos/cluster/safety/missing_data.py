@@ -44,10 +44,12 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
 
 def _search_deadline(model: Model, due_at: float, timeout: float) -> float:
     """Return until when to wait for a search for missing data that became due at `due_at`."""
-    if due_at == -math.inf:
-        return due_at  # the member was declared dead, so do not wait
+    declared_dead = due_at == -math.inf
+    if declared_dead:
+        return due_at  # do not wait at all
     # A search may be overdue only because a pause, a restore or an earlier stage did not allow it.
     # The agent then still gets the time to make an offer.
+    # Searching has been allowed since the current phase, or the reseed's current stage, began.
     allowed_since = max(model.phase_since, model.reseed_view.since)
     offer_timeout = model.settings.elsewhere
     return max(due_at + timeout, allowed_since + offer_timeout)

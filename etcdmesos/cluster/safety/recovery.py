@@ -60,7 +60,7 @@ from etcdmesos.cluster.safety.seed_choice import (
     unreadable_copy,
     wait_for_unread_backups,
 )
-from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.model import Model, QuorumWatch
 from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.target_notes import notes_of
@@ -116,22 +116,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         blocker := _intact_data_blocker(model, now, "reseed") or _full_disk_or_crash_blocker(model)
     ) is not None:
         return Wait(blocker)
-    failed_search = change_log.failed_search(model)
-    unreadable = unreadable_copy(model, failed_search)
-    # A member with newer data may have returned since the last attempt.
-    reachable_revision = max(
-        copies.copy_of_member(model, member).revision for member in reachable_members(model)
-    )
-    if unreadable is not None and unreadable.about["has"] > reachable_revision:
-        return Wait(unreadable)  # "has" is the revision of the unreadable copy
-    # An unreadable target is no risk if this scheduler kept the change log up to date: it then
-    # knows the target's newest revision.
-    target_may_be_newer = failed_search or (
-        backups_unreadable(model) and not change_log.followed(model)
-    )
-    if target_may_be_newer and in_force(model).proven_reseed:
-        cause = failed_search.failure if failed_search else missing_backups(model)
-        return Wait(Reason(Code.BACKUPS_UNREADABLE, said=cause))
+    if (copy_blocker := _unreadable_copy_blocker(model)) is not None:
+        return Wait(copy_blocker)
     if (policy_blocker := _policy_unknown(model)) is not None:
         return Wait(policy_blocker)
     last_failure = model.record.reseed_setback
@@ -148,6 +134,32 @@ def may_reseed(model: Model, now: float) -> Verdict:
     )
     if now < retry_at:
         return Wait(Reason(Code.RESEED_BACKOFF, said=last_failure, left=retry_at - now), retry_at)
+    return _verdict_after_timeouts(model, watch, now)
+
+
+def _unreadable_copy_blocker(model: Model) -> Reason | None:
+    """Return why a backup or change log that cannot be read delays the reseed, or None."""
+    failed_search = change_log.failed_search(model)
+    unreadable = unreadable_copy(model, failed_search)
+    # A member with newer data may have returned since the last attempt.
+    reachable_revision = max(
+        copies.copy_of_member(model, member).revision for member in reachable_members(model)
+    )
+    if unreadable is not None and unreadable.about["has"] > reachable_revision:
+        return unreadable  # "has" is the revision of the unreadable copy
+    # An unreadable backup target is no risk if this scheduler kept the change log up to date: it
+    # then knows the target's newest revision.
+    target_may_be_newer = failed_search or (
+        backups_unreadable(model) and not change_log.followed(model)
+    )
+    if target_may_be_newer and in_force(model).proven_reseed:
+        cause = failed_search.failure if failed_search else missing_backups(model)
+        return Reason(Code.BACKUPS_UNREADABLE, said=cause)
+    return None
+
+
+def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Verdict:
+    """Grant the reseed once all members and backups that may still return have had their time."""
     verdict = _waited_long_enough(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict

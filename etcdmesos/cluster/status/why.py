@@ -160,7 +160,8 @@ def _bootstrap_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield blocker
         return
     if model.bootstrap.shortfalls and not model.offers:
-        # The last offers were too few for all members, and no new ones have arrived.
+        # The last offers were too few for all members, and no new ones have arrived.  So that
+        # failure is still the current reason.
         yield from model.bootstrap.last_failure
         return
     if now < model.bootstrap.retry_at:
