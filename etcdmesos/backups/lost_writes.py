@@ -32,7 +32,7 @@ def lost_writes(
     `cluster` must both be sorted by key.
     """
     for difference in filter(None, differences(former, cluster)):
-        in_former = difference.in_backup
+        in_former = difference.in_backup  # the former member's data takes the place of a backup
         in_cluster = difference.in_cluster
         if in_former is None:
             # If the key existed at `base`, the former member has deleted it.
@@ -40,7 +40,7 @@ def lost_writes(
                 yield LostWrite(difference=difference, changed=in_cluster.revision > base)
         elif in_former.revision > base:
             if in_cluster is None:
-                changed = in_former.created <= base  # the cluster had the key, and has deleted it
+                cluster_changed = in_former.created <= base  # it had the key, and has deleted it
             else:
-                changed = in_cluster.revision > base
-            yield LostWrite(difference=difference, changed=changed)
+                cluster_changed = in_cluster.revision > base
+            yield LostWrite(difference=difference, changed=cluster_changed)

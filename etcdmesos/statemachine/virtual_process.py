@@ -250,10 +250,10 @@ class VirtualProcess:
             self._crash(fault.downtime)
             return
         if fault.result == "unknown":
-            self._lose_track(command)
+            self._allow_late_effect(command)
         self.failed.append((command, self.now))
-        sent_in = self.forget(command)
-        self._deliver(fault.outcome(command), command, sent_in)
+        requesting_state = self.forget(command)
+        self._deliver(fault.outcome(command), command, requesting_state)
 
     def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
         """Run without faults until the controller has settled, or raise Broken if it never does.
@@ -321,7 +321,7 @@ class VirtualProcess:
         """
         request = request_completed_by(getattr(self.loop.model, "commands_asked", ()), event)
         if request is not None and request.command in self.under_way:
-            self._lose_track(request.command)
+            self._allow_late_effect(request.command)
             self._deliver(event, request.command, self.forget(request.command))
         else:
             self.take(event)
@@ -349,7 +349,7 @@ class VirtualProcess:
         """Return whether `command` runs inside the process, so that its outcome is never lost."""
         return isinstance(command, (*self.never_lost, *self._environment.local))
 
-    def _lose_track(self, command: Command) -> None:
+    def _allow_late_effect(self, command: Command) -> None:
         """Note that a lost `command` may still take effect, for up to `longest_delay` seconds."""
         if self._can_respond_late(command) and command.longest_delay > 0:
             self._delayed.append((command, self.now + command.longest_delay))
@@ -357,7 +357,7 @@ class VirtualProcess:
     def _lose_all_commands(self) -> None:
         """Lose track of all commands in progress, as in a crash."""
         for command in self.under_way:
-            self._lose_track(command)
+            self._allow_late_effect(command)
         self.under_way = []
         self._responses = []
 

@@ -55,18 +55,18 @@ def save_found_copies(context: Context, remains: Remains) -> Context:
 
 def read_copies(context: Context) -> Context:
     """Read the member list in each copy of the data, and first launch a task on it if needed."""
-    missing = missing_copies(context.model)
+    may_be_newest = missing_copies(context.model)  # the rebuild waits until these are read
     # The newest members go first, because an agent may have room for only one task.
     for copy in sorted(
         context.model.record.leftovers, key=lambda leftover: -leftover.member.number
     ):
         if accepts_commands(context.model, copy):
             context = _ask_for_description(context, copy)
-        elif copy.member.data_gone and copy.name not in missing:
+        elif copy.member.data_gone and copy.name not in may_be_newest:
             continue  # Its data was not found, and the rebuild does not wait for it.
         elif copy.launches < MAX_LAUNCHES:
             context = launch_task(context, copy)
-        elif copy.name in missing and copy.task.ended:
+        elif copy.name in may_be_newest and copy.task.ended:
             # Its tasks keep failing, but it may be the newest copy, so do not give up.
             context = _allow_more_launches(context, copy)
     return context

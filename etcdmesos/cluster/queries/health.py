@@ -124,8 +124,9 @@ def health_unknown(model: Model, health: Assessment, now: float) -> bool:
         return False
     if unprobed > 0:
         return True
-    # A quorum agrees on a leader.  The write probe has neither failed nor recently succeeded.
-    return model.write_probe.failing_since is None and not progressing(model, now)
+    # A quorum agrees on a leader, so only the write probe's result can still be missing.
+    write_probe_failed = model.write_probe.failing_since is not None
+    return not (write_probe_failed or progressing(model, now))
 
 
 def _answers_lag(model: Model, now: float) -> bool:

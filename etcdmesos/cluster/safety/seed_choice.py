@@ -173,7 +173,10 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
 
 
 def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
-    """Return the revision of `backup` with the change log if it exceeds `snapshot`, or 0."""
+    """Return the newest revision that `backup` and the change log can restore.
+
+    Return 0 if `snapshot` already has that revision, so that they add nothing.
+    """
     revision = max(backup.revision, change_log.last_revision(model))
     return revision if revision > snapshot.committed_revision else 0
 
