@@ -104,7 +104,8 @@ def _listing_for(log: Log, period: Period) -> LogListing:
     """List the backups and segments that `period` needs, by revision or else by time."""
     since = period.since
     until = period.until or END
-    if (since or until).revision:
+    given_in_revisions = (since or until).revision
+    if given_in_revisions:
         after_revision = since.revision - 1 if since else 0
         return log.by_revision(after_revision, until.revision or math.inf)
     # A moment with neither a revision nor a time means the end of the log.

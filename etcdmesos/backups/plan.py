@@ -338,6 +338,7 @@ def _shared_scopes(
     """
     if not origins:
         return []
+    # A lineage maps each timeline that a cluster descends from to the point where it left it.
     lineages = [repository.lineage(origin) for origin in origins]
     scopes: list[_SearchScope] = []
     for timeline in lineages[0]:

@@ -96,6 +96,8 @@ class Durable(Stateful):
         """Return this model updated from `record`, or unchanged if there is no record."""
         if record is None:
             return self
+        # The commands that were in progress have unknown outcomes.  They become due again, and
+        # keep their `order_key`s for now.
         command_fields = {
             "commands_asked": interrupted_requests(record.under_way),
             queue_field(self): queue_after_restart(record.under_way),

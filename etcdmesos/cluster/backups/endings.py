@@ -107,9 +107,8 @@ def end_own_timeline(context: Context) -> tuple[Context, bool]:
     if model.settings.backups is None or not model.record.framework_id:
         return context, False
     deadline = model.endings.marker_deadline or context.now + MARK_TIMEOUT_SECONDS
-    context = _mark_uninstalled(
-        _update_endings(context, marker_deadline=deadline), origin_of(model.record.framework_id)
-    )
+    context = _update_endings(context, marker_deadline=deadline)
+    context = _mark_uninstalled(context, origin_of(model.record.framework_id))
     if context.model.under_way(MarkUninstalled) and context.now < deadline:
         return context.wake_by(deadline), True
     return context, False

@@ -33,6 +33,7 @@ def earlier_restore(
         )
         return has_undo_backup and same_backup and same_moment
 
+    # `groupby` splits the list into runs that match and runs that do not.
     series_starts = [
         next(series) for matches, series in groupby(restores, restored_same_data) if matches
     ]

@@ -18,13 +18,14 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
     """
     model = context.model
     now = context.now
+    was_evicted = leftover.released
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
-        if not leftover.released:  # An eviction has already retired the volume.
+        if not was_evicted:  # An eviction has already retired the volume.
             context = retire_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover))
         return mark_volumes_disposable(context, [leftover.name])
-    if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
+    if not was_evicted and gate.allows(model, EvictLeftover(leftover), now):
         context = retire_volumes(context, [leftover.member])
         context = gate.evict_leftover(context, EvictLeftover(leftover))
         context = mark_volumes_disposable(context, [leftover.name])
