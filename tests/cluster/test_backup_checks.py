@@ -406,9 +406,9 @@ def test_a_former_member_whose_backup_is_lost_keeps_its_data_and_sends_it_again(
         stage.play(directives)
     stage.play("running etcd-2\nreport etcd-2 held commit=47 snapshot=47\ntick 2")
     stage.play("backup opened\nbackup sent revision=137\nbackup counted")
-    assert leftovers.described(stage.model)[0]["backup"]
+    assert leftovers.leftover_stats(stage.model)[0]["backup"]
     lines = stage.play("catalogue\noffers b:mem=1\ntick 2\nbackup opened\nbackup failed no room")
-    assert not leftovers.described(stage.model)[0]["backup"]
+    assert not leftovers.leftover_stats(stage.model)[0]["backup"]
     lines += stage.play("tick 60\nbackup opened\nbackup failed no room\ntick 2\nbackup opened")
     assert "kill etcd-2" not in lines
     assert "backup_kept etcd-2" in lines

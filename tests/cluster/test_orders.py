@@ -51,6 +51,7 @@ def told(script: str) -> list[str]:
         ("rollout", "rollout resume: all members match the scheduler's flags"),
         ("rollout_given_up", "rollout start: the rollout has stopped, because etcd-2 is dead"),
         ("rollout_undone", "rollout start: an operator stopped the rollout"),
+        ("rollout_undone", "rollout undo: all members have been rolled back"),
         ("rollout_flags_taken_back", "rollout start: all members match the scheduler's flags"),
         ("removal_unheard_and_another_lost", "resize (size 3): there are 3 members"),
     ],

@@ -330,7 +330,7 @@ def _compare_then_verify(context: Context, run: BackupRun, settings: BackupSetti
     taken_with_quorum = run.survivor is None
     if taken_with_quorum:
         sending_ended_at = run.last_activity_at
-        context, must_wait = wait_for_comparison(context, since=sending_ended_at)
+        context, must_wait = wait_for_comparison(context, sending_ended_at)
         if must_wait:
             return context
         member = context.model.record.member_or_leftover_of_task(run.task_id)
