@@ -121,8 +121,8 @@ OF_VERSION_8 = """
 from etcdmesos.cli.executor import main
 from etcdmesos.executor import agent as reports
 
-made = reports._uuid
-reports._uuid = lambda *of: made(*of)[:12] + "8" + made(*of)[13:]
+made = reports._update_uuid
+reports._update_uuid = lambda *of: made(*of)[:12] + "8" + made(*of)[13:]
 main()
 """
 """An executor whose updates have UUIDs that Mesos takes for none."""
