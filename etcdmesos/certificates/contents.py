@@ -22,6 +22,8 @@ CLOCK_SKEW_SECONDS = 2 * 3600.0
 """A certificate is backdated by this many seconds, for machines whose clocks are behind."""
 CA_LIFETIME = 3650 * DAY
 CLIENT_LIFETIME = 365 * DAY
+CLIENT_WARNING_SECONDS = 30 * DAY
+"""Operators are warned this long before the certificate of a proxy or another client expires."""
 MEMBER_LIFETIME = 30 * DAY
 """The lifetime of a member's certificate, in seconds."""
 RENEW_AFTER_SHARE = 1 / 3

@@ -1,4 +1,4 @@
-"""Finds the CA certificates on which a member depends, with only the standard library."""
+"""Finds the CA certificates on which a process depends, with only the standard library."""
 
 from __future__ import annotations
 
@@ -36,6 +36,16 @@ def verified(identity: Identity) -> tuple[Identity, Expiry]:
     )
     lasting = (authority for authority in loaded if _until(authority) >= expiry.trusted_until)
     return evolve(identity, authorities=b"".join(lasting)), expiry
+
+
+def client_expiry(identity: Identity) -> float:
+    """Return the Unix time from which a client with `identity` cannot connect.  It may be past.
+
+    That is when its own certificate expires, if it has one, or the last CA that it trusts.
+    """
+    trusted_until = max(map(_until, split_certificates(identity.authorities)))
+    own_until = _until(identity.certificate) if identity.certificate else NO_EXPIRY
+    return min(own_until, trusted_until)
 
 
 def _verifies(authority: bytes, identity: Identity) -> bool:
