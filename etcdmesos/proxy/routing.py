@@ -75,6 +75,9 @@ class Routes:
     """New connections go to these endpoints, and wait if there are none."""
     keep: frozenset[Endpoint] = frozenset()
     """Connections to any other endpoint are closed."""
+    drain: frozenset[Endpoint] = frozenset()
+    """Clients of these endpoints are moved between two requests.  Those with their own TLS cannot
+    be moved, and stay connected regardless of `keep`."""
 
 
 def endpoints_of(cluster: Cluster | None) -> tuple[Endpoint, ...]:
@@ -125,21 +128,27 @@ def has_unconfirmed_failure(checks: Checks) -> bool:
     )
 
 
-def routes(checks: Checks, avoided: Set[str]) -> Routes:
+def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) -> Routes:
     """Return the endpoints that get new connections, and those that keep their connections.
 
     The scheduler advises against the members in `avoided`.  They are still used if no other member
     passes its checks, because the scheduler itself may be cut off.  Degraded members are the last
     resort, so that clients can still use a slow cluster.
+
+    The members in `draining` are about to stop answering, so their clients move if they can.
     """
     passing = [endpoint for endpoint, health in checks.items() if health.passing]
-    preferred = [endpoint for endpoint in passing if endpoint.member_id not in avoided]
+    staying = [endpoint for endpoint in passing if endpoint.member_id not in draining]
+    preferred = [endpoint for endpoint in staying if endpoint.member_id not in avoided]
     degraded = [
         endpoint for endpoint, health in checks.items() if health.condition is Condition.DEGRADED
     ]
     return Routes(
-        accept=tuple(sorted(preferred or passing or degraded)),
+        accept=tuple(sorted(preferred or staying or passing or degraded)),
         keep=frozenset(
             endpoint for endpoint, health in checks.items() if not should_disconnect(health, checks)
+        ),
+        drain=frozenset(
+            endpoint for endpoint in checks if staying and endpoint.member_id in draining
         ),
     )

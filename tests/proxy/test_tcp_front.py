@@ -9,9 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 import pytest
+from hyperframe.frame import DataFrame, SettingsFrame
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity, last_usable, of_files
+from etcdmesos.adapters.proxy.framing import GOAWAY
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
@@ -22,6 +24,9 @@ from tests.waiting import LIMIT, until
 
 MEBIBYTE = random.Random(1).randbytes(2**20)
 HTTP2, HTTP1 = b"PRI * HTTP/2.0\r\n", b"POST /v3/kv/put HTTP/1.1\r\n"
+PUT = HTTP1 + b"Content-Length: 2\r\n\r\n{}"
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+SETTINGS = SettingsFrame().serialize()
 
 
 class Network(ExitStack):
@@ -70,8 +75,8 @@ class Network(ExitStack):
         url = self.enter_context(peer(accept))
         return Endpoint(member_id=url, url=url.replace("http", "https") if tls else url)
 
-    def route(self, *accept, keep=()):
-        routes = Routes(accept=accept, keep=frozenset((*accept, *keep)))
+    def route(self, *accept, keep=(), drain=()):
+        routes = Routes(accept=accept, keep=frozenset((*accept, *keep)), drain=frozenset(drain))
         self.front.submit(SetRoutes(routes=routes))
         assert self._events.get(timeout=LIMIT) == RoutesSet(routes=routes)
 
@@ -107,9 +112,9 @@ def is_closed(connection):
     return True
 
 
-def works(client, server):
-    server.sendall(b"event")
-    return receive(client, 5) == b"event"
+def works(receiver, sender, data=b"event"):
+    sender.sendall(data)
+    return receive(receiver, len(data)) == data
 
 
 def owner(server):
@@ -236,3 +241,67 @@ def test_the_tls_of_a_client_passes_through(network, proxy_has_certificate):
     with context.wrap_socket(network.client(b""), server_hostname="member") as client:
         client.sendall(HTTP1)
         assert owner(network.server()) == "application"
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_drain_moves_http1_clients_between_requests_and_keeps_them_connected(network, tls):
+    network.start(tls=tls)
+    old, new = network.member(tls=tls), network.member(tls=tls)
+    network.route(old)
+    idle, pipelining = network.connect(PUT), network.connect(PUT * 2)
+    assert works(*idle, OK)
+    network.route(new, keep=[old], drain=[old])
+    for part in (OK, OK[:-1], OK[-1:]):
+        assert works(*pipelining, part)
+    assert is_closed(idle[1])
+    assert is_closed(pipelining[1])
+    network.route(new)
+    for client, _ in (idle, pipelining):
+        client.sendall(PUT)
+        assert works(client, network.server(PUT), OK)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_drain_sends_goaway_and_streams_continue_until_the_member_fails(network, tls):
+    network.start(tls=tls)
+    old, new = network.member(tls=tls), network.member(tls=tls)
+    network.route(old)
+    client, server = network.connect(HTTP2)
+    assert works(client, server, SETTINGS)
+    network.route(new, keep=[old], drain=[old])
+    assert receive(client, len(GOAWAY)) == GOAWAY
+    assert works(client, server)
+    assert works(server, client)
+    network.route(new, drain=[old])
+    assert is_closed(client)
+
+
+def test_a_drain_loses_nothing_that_a_slow_client_has_yet_to_read(network):
+    network.start()
+    old = network.member()
+    network.route(old)
+    client, server = network.connect(HTTP2)
+    frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()
+    server.settimeout(0.5)
+    sent = 0
+    with suppress(TimeoutError):
+        while True:
+            server.sendall(frame)
+            sent += 1
+    network.route(network.member(), keep=[old], drain=[old])
+    server.close()
+    before, after = receive(client, -1).split(GOAWAY)
+    assert len(before) % len(frame) == 0
+    assert (before + after).startswith(frame * sent)
+
+
+def test_a_client_with_its_own_tls_stays_on_a_member_that_is_defragmented(network):
+    network.start()
+    old = network.member(tls=True)
+    network.route(old)
+    context = network.identity("application").context
+    with context.wrap_socket(network.client(b""), server_hostname="member") as client:
+        client.sendall(PUT)
+        server = network.server(PUT)
+        network.route(network.member(tls=True), drain=[old])
+        assert works(client, server, OK)

@@ -9,35 +9,113 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable
+
+from etcdmesos.adapters.proxy.framing import (
+    HTTP2_PREFACE,
+    TLS_HANDSHAKE,
+    Http1Messages,
+    Http2Frames,
+)
 
 CHUNK_BYTES = 64 * 1024
 """The most that is buffered in each direction.  It exceeds a TLS record, so OpenSSL never holds
 decrypted bytes of which the event loop is unaware."""
 
 
-async def relay(client: socket.socket, server: socket.socket, first_bytes: bytes) -> None:
-    """Forward until either side closes.  `first_bytes` were already read from the client."""
-    closed = asyncio.Event()
-    directions = _Direction(client, server, closed), _Direction(server, client, closed)
-    try:
-        directions[0].send(first_bytes)
-        await closed.wait()
-    finally:
-        for direction in directions:
-            direction.stop()
+class Relay:
+    """Forwards between one client and one member, and can move the client without an error."""
+
+    def __init__(self, client: socket.socket, server: socket.socket) -> None:
+        self._ended = asyncio.Event()
+        self._draining = False
+        self._detached = False
+        self._first_bytes = b""
+        self._frames = Http2Frames()
+        self._requests = Http1Messages()
+        self._responses = Http1Messages()
+        self._to_server = _Direction(client, server, self._from_client, self._move, self._ended)
+        self._to_client = _Direction(server, client, self._from_server, self._move, self._ended)
+
+    async def run(self, first_bytes: bytes) -> bool:
+        """Forward until either side closes.  `first_bytes` were already read from the client.
+
+        Returns True if instead the client is still connected, and needs another member.
+        """
+        try:
+            self._to_server.send(self._from_client(first_bytes))
+            await self._ended.wait()
+        finally:
+            self._stop()
+        return self._detached
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Return whether the client uses TLS itself, so that `drain` has no effect."""
+        return self._first_bytes.startswith(TLS_HANDSHAKE)
+
+    def drain(self) -> None:
+        """Let the requests in progress finish, and make the client's next ones go elsewhere."""
+        self._draining = True
+        self._move()
+
+    def _from_client(self, data: bytes) -> bytes:
+        self._first_bytes += data[: len(HTTP2_PREFACE) - len(self._first_bytes)]
+        self._requests.feed(data)
+        return data
+
+    def _from_server(self, data: bytes) -> bytes:
+        self._responses.feed(data)
+        # An HTTP/2 server may send its settings before the client has sent anything.
+        if HTTP2_PREFACE.startswith(self._first_bytes):
+            go_away = self._draining and self._first_bytes == HTTP2_PREFACE
+            return self._frames.forward(data, go_away=go_away)
+        return data
+
+    def _move(self) -> None:
+        """Move the client of a draining member, if that is possible at this moment."""
+        if not self._draining or self._ended.is_set() or self._to_client.blocked:
+            return
+        if goaway := self._from_server(b""):
+            self._to_client.send(goaway)
+        elif self._all_http1_requests_answered():
+            # Closing the client's connection would race with its next request, so keep it open.
+            self._detached = True
+            self._stop()
+
+    def _all_http1_requests_answered(self) -> bool:
+        return (
+            self._requests.between_messages
+            and self._responses.between_messages
+            and self._requests.completed == self._responses.completed
+        )
+
+    def _stop(self) -> None:
+        self._to_server.stop()
+        self._to_client.stop()
+        self._ended.set()
 
 
 class _Direction:
     """Waits either for the source to have data, or for the destination to accept it."""
 
     def __init__(
-        self, source: socket.socket, destination: socket.socket, closed: asyncio.Event
+        self,
+        source: socket.socket,
+        destination: socket.socket,
+        on_received: Callable[[bytes], bytes],
+        on_sent: Callable[[], None],
+        closed: asyncio.Event,
     ) -> None:
+        """`on_received` returns the bytes to send.  `on_sent` is called when all were sent."""
         self._loop = asyncio.get_running_loop()
         self._source = source
         self._destination = destination
+        self._on_received = on_received
+        self._on_sent = on_sent
         self._closed = closed
         self._broken = False
+        self.blocked = False
         self._loop.add_reader(source.fileno(), self._receive)
 
     def stop(self) -> None:
@@ -50,12 +128,16 @@ class _Direction:
                 data = data[self._destination.send(data) :]
         except (BlockingIOError, ssl.SSLWantWriteError):
             self.stop()
+            self.blocked = True
             self._loop.add_writer(self._destination.fileno(), self._resume, data)
         except OSError:
             self._broken = True  # the destination's last bytes must still go the other way
+        else:
+            self._on_sent()
 
     def _resume(self, data: bytes) -> None:
         self.stop()
+        self.blocked = False
         self._loop.add_reader(self._source.fileno(), self._receive)
         self.send(data)
 
@@ -67,7 +149,7 @@ class _Direction:
         except OSError:
             data = b""
         if data:
-            self.send(data)
+            self.send(self._on_received(data))
         else:
             self._closed.set()
 

@@ -18,7 +18,8 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
-from etcdmesos.adapters.proxy.relay import handshake, relay
+from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
+from etcdmesos.adapters.proxy.relay import Relay, handshake
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from etcdmesos.statemachine.ports import Post
@@ -34,8 +35,6 @@ _WARN_EVERY = 60.0
 _KEEPALIVE_IDLE = 60
 _OTHER_FILES = 128
 """For checks, lookups and logs."""
-_HTTP2_PREFACE = b"PRI "
-_TLS_HANDSHAKE = b"\x16"
 
 
 def connection_limit() -> int:
@@ -68,7 +67,7 @@ class TcpFront:
         self._has_members = asyncio.Event()
         self._connecting = asyncio.Semaphore(_CONNECT_AT_ONCE)
         self._clients: dict[socket.socket, asyncio.Task[None]] = {}
-        self._connected: dict[socket.socket, Endpoint] = {}
+        self._connected: dict[socket.socket, tuple[Endpoint, Relay]] = {}
         self._load = Counter[Endpoint]()
         """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
@@ -104,7 +103,11 @@ class TcpFront:
             self._has_members.set()
         else:
             self._has_members.clear()
-        for client, endpoint in self._connected.items():
+        for client, (endpoint, relay) in self._connected.items():
+            if endpoint in routes.drain:
+                if relay.is_encrypted:
+                    continue  # it cannot be moved, so its writes wait for a defragmentation to end
+                relay.drain()
             if endpoint not in routes.keep:
                 self._clients[client].cancel()
         self._post(RoutesSet(routes=routes))
@@ -124,23 +127,31 @@ class TcpFront:
 
     def _release(self, client: socket.socket) -> None:
         del self._clients[client]
-        self._connected.pop(client, None)
         client.close()
 
     async def _serve(self, client: socket.socket) -> None:
-        with ExitStack() as opened, suppress(OSError):
+        with suppress(OSError):
             _configure(client)
             async with asyncio.timeout(self._wait_seconds):
                 first_bytes = await _first_bytes(client) if self._identity else b""
+            while await self._forward(client, first_bytes):
+                first_bytes = await _first_bytes(client)
+
+    async def _forward(self, client: socket.socket, first_bytes: bytes) -> bool:
+        """Relay to one member.  Return whether the client's next request needs another member."""
+        with ExitStack() as opened:
             try:
                 async with asyncio.timeout(self._wait_seconds), self._connecting:
                     endpoint, member = await self._connect_to_any(first_bytes, opened)
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
-                return
-            if not _has_hung_up(client):  # an abandoned write must not be applied later
-                self._connected[client] = endpoint
-                await relay(client, member, first_bytes)
+                return False
+            if _has_hung_up(client):
+                return False  # an abandoned write must not be applied later
+            relay = Relay(client, member)
+            self._connected[client] = endpoint, relay
+            opened.callback(self._connected.pop, client)
+            return await relay.run(first_bytes)
 
     async def _connect_to_any(
         self, first_bytes: bytes, opened: ExitStack
@@ -181,10 +192,10 @@ class TcpFront:
         member = opened.enter_context(socket.socket(family))
         _configure(member)
         await self._loop.sock_connect(member, address)
-        if not (self._identity and endpoint.uses_tls) or first_bytes.startswith(_TLS_HANDSHAKE):
+        if not (self._identity and endpoint.uses_tls) or first_bytes.startswith(TLS_HANDSHAKE):
             return member
         identity = self._identity()
-        context = identity.http2_context if first_bytes == _HTTP2_PREFACE else identity.context
+        context = identity.http2_context if first_bytes == HTTP2_PREFACE else identity.context
         secured = context.wrap_socket(
             member, server_hostname=identity.server_name or host, do_handshake_on_connect=False
         )
@@ -221,7 +232,7 @@ def _configure(connection: socket.socket) -> None:
 async def _first_bytes(client: socket.socket) -> bytes:
     """Read enough to tell HTTP/1, HTTP/2 and TLS apart.  Raises OSError."""
     received = b""
-    while missing := len(_HTTP2_PREFACE) - len(received):
+    while missing := len(HTTP2_PREFACE) - len(received):
         more = await asyncio.get_running_loop().sock_recv(client, missing)
         if not more:
             raise ConnectionResetError

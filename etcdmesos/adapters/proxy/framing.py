@@ -1,0 +1,138 @@
+"""Finds where HTTP/1 messages and HTTP/2 frames end, so that a client can be moved between them.
+
+Every forwarded byte passes through here, so these classes read only lengths and skip the bodies.
+h11 and h2 would copy and validate everything.  Nothing is rejected: that is left to etcd.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Generator
+
+HTTP2_PREFACE = b"PRI "
+TLS_HANDSHAKE = b"\x16"
+"""The first bytes that an HTTP/2 client sends, and those of a TLS client."""
+GOAWAY = bytes.fromhex("000008 07 00 00000000  7fffffff 00000000")
+"""This frame has the highest stream ID and NO_ERROR.  The client completes the requests that it has
+begun, and opens another connection for new ones (RFC 9113, section 6.8)."""
+
+_FRAME_HEADER_BYTES = 9
+_GOAWAY_TYPE = 7
+_HEADER_TYPES = (1, 5, 9)  # HEADERS, PUSH_PROMISE and CONTINUATION
+_END_HEADERS = 4
+
+_MAX_LINE_BYTES = 16 * 1024
+_START_LINE = re.compile(
+    rb"(?:GET|POST|PUT|DELETE|OPTIONS) \S+ HTTP/1\.1|HTTP/1\.1 (?P<status>\d{3}).*"
+)
+
+
+class Http2Frames:
+    """Follows the frames that a server sends, and can insert one GOAWAY between them."""
+
+    def __init__(self) -> None:
+        self._header = b""
+        self._payload_remaining = 0
+        self._may_interrupt = False  # the server's first frame must be SETTINGS
+        self._goaway_sent = False
+
+    def forward(self, data: bytes, *, go_away: bool) -> bytes:
+        """Return the server's next bytes.  With `go_away`, add a GOAWAY as early as is legal."""
+        position = 0
+        while not self._goaway_sent:
+            position += self._payload_remaining
+            self._payload_remaining = max(0, position - len(data))
+            if self._payload_remaining:
+                break
+            if go_away and self._may_interrupt and not self._header:
+                self._goaway_sent = True
+                return data[:position] + GOAWAY + data[position:]
+            header_end = position + _FRAME_HEADER_BYTES - len(self._header)
+            self._header += data[position:header_end]
+            if header_end > len(data):
+                break
+            position = header_end
+            self._begin_frame()
+        return data
+
+    def _begin_frame(self) -> None:
+        frame_type, flags = self._header[3:5]
+        self._payload_remaining = int.from_bytes(self._header[:3])
+        self._may_interrupt = frame_type not in _HEADER_TYPES or bool(flags & _END_HEADERS)
+        # A second GOAWAY must not name a higher stream ID than the server's own.
+        self._goaway_sent = frame_type == _GOAWAY_TYPE
+        self._header = b""
+
+
+class Http1Messages:
+    """Counts the requests, or the responses, of an HTTP/1.1 connection that is kept alive."""
+
+    def __init__(self) -> None:
+        self.completed = 0
+        self._understood = True
+        """False after anything else, such as TLS, a WebSocket, HEAD or `Connection: close`."""
+        self._in_message = False
+        self._line = b""
+        self._body_remaining = 0
+        self._parser = self._parse_messages()
+        next(self._parser)
+
+    @property
+    def between_messages(self) -> bool:
+        """Return whether every message that has begun is known to be complete."""
+        return self._understood and not (self._in_message or self._line or self._body_remaining)
+
+    def feed(self, data: bytes) -> None:
+        """Follow the next bytes of the connection."""
+        position = 0
+        while self._understood:
+            position += self._body_remaining
+            self._body_remaining = max(0, position - len(data))
+            line_end = data.find(b"\n", position) if position < len(data) else -1
+            if line_end < 0:
+                self._line += data[position:]
+                self._understood = len(self._line) <= _MAX_LINE_BYTES
+                return
+            try:
+                self._parser.send((self._line + data[position:line_end]).rstrip(b"\r"))
+            except ValueError:
+                self._understood = False
+            self._line = b""
+            position = line_end + 1
+
+    def _parse_messages(self) -> Generator[None, bytes, None]:
+        """Receive a line at each `yield`.  Raises ValueError if a message's end is unknown."""
+        while True:
+            self._in_message = False
+            start = _START_LINE.fullmatch((yield))
+            if start is None:
+                raise ValueError("not HTTP/1.1")
+            self._in_message = True
+            headers = {}
+            while line := (yield):
+                name, _, value = line.lower().partition(b":")
+                if name in (b"connection", b"content-length", b"transfer-encoding"):
+                    headers[name] = value.strip()
+            if headers.get(b"connection", b"keep-alive") != b"keep-alive":
+                raise ValueError("the connection is closed or upgraded")
+            if start["status"] == b"100":
+                continue  # the real response follows
+            if b"transfer-encoding" in headers:
+                yield from self._parse_chunks()
+            elif b"content-length" in headers:
+                self._skip(int(headers[b"content-length"]))
+            elif start["status"] not in (None, b"204"):
+                raise ValueError("the response ends with the connection")
+            self.completed += 1
+
+    def _parse_chunks(self) -> Generator[None, bytes, None]:
+        while size := int((yield), 16):
+            self._skip(size)
+            yield  # the line break after the chunk
+        while (yield):
+            pass  # a trailer
+
+    def _skip(self, length: int) -> None:
+        if length < 0:
+            raise ValueError("negative length")
+        self._body_remaining = length

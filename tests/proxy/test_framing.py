@@ -1,0 +1,89 @@
+"""The ends of messages and frames are found, however the network splits the bytes."""
+
+from itertools import accumulate, pairwise
+
+import pytest
+from hyperframe import frame
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.adapters.proxy.framing import GOAWAY, Http1Messages, Http2Frames
+
+GET = b"GET /version HTTP/1.1\r\nConnection: Keep-Alive\r\n\r\n"
+MESSAGES = [
+    GET,
+    b"POST /v3/kv/put HTTP/1.1\r\ncontent-length: %d\r\n\r\n%s" % (len(GET), GET),
+    b"HTTP/1.1 204 No Content\r\n\r\n",
+    (
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+        b"a\r\n123\r\n0\r\n\r\n\r\n0\r\nGrpc-Trailer-Content-Type: application/grpc\r\n\r\n"
+    ),
+]
+SETTINGS = frame.SettingsFrame(settings={5: 16384}).serialize()
+INDIVISIBLE = [
+    frame.DataFrame(1).serialize(),
+    frame.DataFrame(1, b"x" * 30).serialize(),
+    frame.HeadersFrame(1, b"ab", flags=["END_HEADERS"]).serialize(),
+    frame.HeadersFrame(1, b"a").serialize()
+    + frame.ContinuationFrame(1, b"b", flags=["END_HEADERS"]).serialize(),
+]
+
+
+def split(data, stream):
+    cuts = data.draw(st.lists(st.integers(0, len(stream))))
+    return list(pairwise([0, *sorted(cuts), len(stream)]))
+
+
+@given(st.lists(st.sampled_from(MESSAGES)), st.data())
+def test_http1_messages_are_counted(messages, data):
+    stream, ends = b"".join(messages), [0, *accumulate(map(len, messages))]
+    counter = Http1Messages()
+    for start, end in split(data, stream):
+        counter.feed(stream[start:end])
+        assert counter.between_messages == (end in ends)
+    assert counter.completed == len(messages)
+
+
+def test_an_interim_response_answers_no_request():
+    counter = Http1Messages()
+    counter.feed(b"HTTP/1.1 100 Continue\r\n\r\n" + MESSAGES[-1])
+    assert (counter.completed, counter.between_messages) == (1, True)
+
+
+@pytest.mark.parametrize(
+    "head",
+    [
+        b"\x16\x03\x01",
+        b"PRI * HTTP/2.0",
+        b"GET / HTTP/1.0",
+        b"HEAD / HTTP/1.1",
+        b"GET / HTTP/1.1\r\nConnection: close",
+        b"GET /v3/watch HTTP/1.1\r\nConnection: Upgrade",
+        b"POST / HTTP/1.1\r\nContent-Length: -40",
+        b"POST / HTTP/1.1\r\nContent-Length: many",
+        b"POST / HTTP/1.1\r\nContent-Length: " + b"9" * 30,
+        b"HTTP/1.1 200 OK",
+    ],
+)
+def test_a_connection_that_is_not_understood_is_never_moved(head):
+    counter = Http1Messages()
+    counter.feed(head + b"\r\n\r\n" + GET)
+    assert not counter.between_messages
+
+
+@given(st.lists(st.sampled_from(INDIVISIBLE)), st.data())
+def test_one_goaway_is_inserted_at_the_first_legal_position(units, data):
+    stream = SETTINGS + b"".join(units)
+    pieces = split(data, stream)
+    asked_at, _ = data.draw(st.sampled_from(pieces))
+    frames = Http2Frames()
+    sent = b"".join(frames.forward(stream[a:b], go_away=a >= asked_at) for a, b in pieces)
+    at = next(end for end in accumulate(map(len, [SETTINGS, *units])) if end >= asked_at)
+    goaway = frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
+    assert sent == stream[:at] + goaway + stream[at:]
+
+
+def test_no_goaway_follows_that_of_the_server():
+    frames = Http2Frames()
+    frames.forward(SETTINGS + frame.GoAwayFrame(last_stream_id=3).serialize(), go_away=False)
+    assert GOAWAY not in frames.forward(INDIVISIBLE[0], go_away=True)
