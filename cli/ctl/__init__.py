@@ -102,7 +102,7 @@ _INSPECT = (
                 f.Flag("watch", f.boolean, False, "keep the status up to date; in a file or pipe, "
                        "print only the changes", short="w"),
                 f.Flag("verbose", f.boolean, False, "also show the phase, IDs, the last reseed and "
-                       "restore, and all problems", short="v"),
+                       "restore, and all problems and proxies", short="v"),
             ),
             details="Problems, members, backups and security follow.", example="-watch"),
     Command("members", _STATUS, "list the members and their client URLs", example="-o json"),

@@ -7,7 +7,7 @@ earlier version sends neither, so its phase and `why` take their place.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -32,6 +32,8 @@ MEMBERS = {
 }
 SCREEN = (80, 24)
 """Columns and rows."""
+MAX_PROXY_LINES = 3
+"""Without -verbose, more proxies than this share one line."""
 _COLOURS = {"healthy": GREEN, "down": RED}
 _SHOWN_ABOVE = ("no_quorum", "data_loss", "closed")
 """Findings that the first lines state."""
@@ -49,11 +51,19 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
         *_schedulers(status),
         *(_internals(status, now) if verbose else ()),
     ]
-    bottom = [*members, Line(), *(Line(f"{name + ':':<12}{text}") for name, text in facts)]
+    bottom = [*members, Line(), *_labelled(facts)]
     problems = list(_problems(status, now))
-    if width is not None and not verbose:
-        problems = _fitting(problems, SCREEN[1] - 2 - _rows([*top, *bottom]))
-    return [*top, *([Line(), *problems] if problems else []), *bottom]
+    proxies = _labelled(_proxies(status, verbose=verbose))
+    if not verbose:
+        free_rows = math.inf if width is None else SCREEN[1] - 2 - _rows([*top, *bottom])
+        if len(proxies) > MAX_PROXY_LINES or _rows([*problems, *proxies]) > free_rows:
+            proxies = _labelled(_proxy_summary(status))
+        problems = _fitting(problems, free_rows - _rows(proxies))
+    return [*top, *([Line(), *problems] if problems else []), *bottom, *proxies]
+
+
+def _labelled(facts: Iterable[tuple[str, str]]) -> list[Line]:
+    return [Line(f"{name + ':':<12}{text}") for name, text in facts]
 
 
 def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
@@ -121,7 +131,7 @@ def _recent(restore: Mapping[str, Any], now: datetime) -> bool:
     return now - datetime.fromisoformat(restore["at"]) < timedelta(days=1)
 
 
-def _fitting(lines: list[Line], rows: int) -> list[Line]:
+def _fitting(lines: list[Line], rows: float) -> list[Line]:
     """As many of `lines` as fit into `rows`, and at least the first."""
     if _rows(lines) <= rows or len(lines) < 2:
         return lines
@@ -182,6 +192,28 @@ def _schedulers(status: Status) -> Iterator[tuple[str, str]]:
 
 def _scheduler_name(scheduler: Mapping[str, Any]) -> str:
     return f"{scheduler['host']} ({scheduler['admin']})"
+
+
+def _proxies(status: Status, *, verbose: bool) -> Iterator[tuple[str, str]]:
+    for proxy in status.get("proxies", ()):
+        name = f"{proxy['host']} ({proxy['address']})"
+        listen = f", listens on {proxy['listen']}" if verbose else ""
+        yield "Proxy", f"{name}, version {proxy['version']}, {_proxy_certificate(proxy)}{listen}"
+
+
+def _proxy_certificate(proxy: Mapping[str, Any]) -> str:
+    if not (expiry := proxy["certificate_expires_at"]):
+        return "no certificate"
+    verbs = {"expiring": "expires at", "expired": "expired at"}
+    return f"certificate {verbs.get(proxy['certificate'], 'valid until')} {expiry}"
+
+
+def _proxy_summary(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield one short line for all proxies.  The scheduler lists the earliest expiry first."""
+    if proxies := status.get("proxies"):
+        day = proxies[0]["certificate_expires_at"].partition("T")[0]
+        expiry = f", first certificate expiry {day}" if day else ""
+        yield "Proxies", f"{len(proxies)}{expiry}; status -v lists them"
 
 
 def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:

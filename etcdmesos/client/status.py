@@ -30,6 +30,20 @@ class Member:
     version: str
 
 
+@frozen(kw_only=True)
+class ListedProxy:
+    """A proxy that has asked the scheduler lately.  Its report is not authenticated."""
+
+    host: str
+    address: str
+    listen: str
+    version: str
+    certificate: str
+    """none, valid, expiring or expired."""
+    certificate_expires_at: str
+    """In ISO 8601, or "" without a certificate."""
+
+
 @frozen(repr=False)
 class Status:
     """The state of a cluster at one moment."""
@@ -72,6 +86,14 @@ class Status:
         return tuple(
             Member(**{name: member[name] for name in fields_dict(Member)})
             for member in self.document["members"]
+        )
+
+    @property
+    def proxies(self) -> tuple[ListedProxy, ...]:
+        """The proxies, with the earliest certificate expiry first.  Older schedulers list none."""
+        return tuple(
+            ListedProxy(**{name: proxy[name] for name in fields_dict(ListedProxy)})
+            for proxy in self.document.get("proxies", ())
         )
 
     @property

@@ -468,6 +468,14 @@ class Code(enum.Enum):
         "TLS: run etcd-mesos-ctl restart {member} to allow that"
     )
     EXPIRED_BEFORE_RESEED = "no reseed begins until the certificates of {members} are valid again"
+    PROXY_CERTIFICATE_EXPIRES = (
+        "{count:# proxy reports|# proxies report} a certificate that expires soon ({host} at "
+        "{until}): renew it with etcd-mesos-ctl client-cert"
+    )
+    PROXY_CERTIFICATE_EXPIRED = (
+        "{count:# proxy reports|# proxies report} an expired certificate ({host} since {until}), "
+        "so applications there cannot connect: renew it with etcd-mesos-ctl client-cert"
+    )
     CLOCKS_DIFFER = (
         "the clocks of this scheduler and of the agent of {member} differ by {seconds:.0f} s: "
         "correct the wrong one"

@@ -1,1 +1,1 @@
-"""The data that the scheduler and executors exchange: task data, commands and reports."""
+"""The data that the scheduler exchanges with executors and proxies."""

@@ -15,13 +15,13 @@ def hold(model, now):
     """Whatever stands in /v1/status is described, and whatever is promised stands there."""
     wrong = [
         f"{'.'.join(map(str, error.instance_path))}: {error.message}"
-        for error in _validator().iter_errors(v1.status(model, now))
+        for error in status_validator().iter_errors(v1.status(model, now))
     ]
     assert not wrong, f"/v1/status is not as {WHERE} describes it: {wrong}"
 
 
 @cache
-def _validator():
+def status_validator():
     told = _closed(document(tuple(make.CONTROLLER.chart.definition.states)))
     status = {"$ref": "#/components/schemas/Status", "components": told["components"]}
     return jsonschema_rs.validator_for(status)

@@ -23,6 +23,7 @@ from etcdmesos.cluster.state.restore import CLOSED
 from etcdmesos.cluster.status import backups, disks, report
 from etcdmesos.cluster.status.change_log import unstored_seconds
 from etcdmesos.cluster.status.findings import FindingKind
+from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.version import VERSION
 
 ROLES = ("leader", "standby", "suspended")
@@ -35,12 +36,17 @@ class Metrics(Collector):
     """The metrics of one scheduler."""
 
     def __init__(
-        self, snapshot: Callable[[], tuple[Model, float]], events: EventLog, phases: Sequence[str]
+        self,
+        snapshot: Callable[[], tuple[Model, float]],
+        events: EventLog,
+        phases: Sequence[str],
+        proxies: Callable[[], Sequence[SeenProxy]] = tuple,
     ) -> None:
         """`phases` are all that there are, so that each has a series from the start."""
         self._snapshot = snapshot
         self._events = events
         self._phases = phases
+        self._proxies = proxies
         self._registry = CollectorRegistry()
         self._registry.register(self)
         # process_open_fds, process_resident_memory_bytes, process_start_time_seconds, …
@@ -71,7 +77,7 @@ class Metrics(Collector):
         for kind, count in self._events.counts().items():
             yield "events_total", count, kind.value
         yield from _stats(model, now)
-        yield from _health(model, now)
+        yield from _health(model, now, self._proxies())
         yield from _members(model, now)
         yield from _backups(model, now)
         yield from _change_log(model, now)
@@ -105,14 +111,14 @@ def _stats(model: Model, now: float) -> Iterator[Sample]:
         yield f"{name}_total", stats[name]
 
 
-def _health(model: Model, now: float) -> Iterator[Sample]:
+def _health(model: Model, now: float, proxies: Sequence[SeenProxy]) -> Iterator[Sample]:
     health, verdict = assess(model, now), availability(model, now)
     yield from _one_of("verdict", [state.value for state in State], verdict.state.value)
     yield "writable", verdict.writable is True
     yield "complete", health.healthy
     yield "serving_voters", len(health.agreeing)
     yield "voters", health.voters
-    counts = Counter(finding.kind for finding in report.current_findings(model, now))
+    counts = Counter(finding.kind for finding in report.current_findings(model, now, proxies))
     for kind in FindingKind:
         yield "findings", counts[kind], kind.value
 

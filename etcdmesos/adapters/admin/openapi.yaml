@@ -421,6 +421,22 @@ components:
                     text: {type: string}
                   required: [setting, value, active_value, text]
             required: [host, pid, admin, version, active, differences]
+        proxies:
+          description: >-
+            The proxies that asked this scheduler in the last minute, with the earliest certificate expiry first.
+            Their reports are not authenticated
+          type: array
+          maxItems: 1000
+          items:
+            type: object
+            properties:
+              host: {type: string}
+              address: {type: string, description: The IP address from which its requests come}
+              listen: {type: string, description: "The address that its clients connect to, host:port"}
+              version: {type: string}
+              certificate: {enum: [none, valid, expiring, expired], description: expiring in the last 30 days}
+              certificate_expires_at: {type: string, description: "When its certificate or its copy of the CA expires; empty if it has neither"}
+            required: [host, address, listen, version, certificate, certificate_expires_at]
         phase:
           description: The cluster's phase
           enum: []

@@ -1,4 +1,4 @@
-"""The routes of the admin HTTP interface, and the dashboard's files.  A GET changes nothing.
+"""The routes of the admin HTTP interface, and the dashboard's files.  A GET causes no action.
 
 `etcdmesos.cluster.status.report` builds the bodies; this module has only paths and status codes.
 Requests that change something are in `posts.py`.
@@ -26,6 +26,7 @@ from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, moment_in
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
+from etcdmesos.adapters.admin.recent_proxies import RecentProxies
 from etcdmesos.adapters.admin.v1 import v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
@@ -41,6 +42,7 @@ from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
 from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.protocol import proxy_report
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.
@@ -227,9 +229,14 @@ def admin_app(
     members' logs are not served.  `measured` returns the body of GET /v1/measurements.  Without
     `leased`, leased keys are not compared.
     """
-    metrics = Metrics(snapshot, events, phases)
+    proxies = RecentProxies(snapshot)
+    metrics = Metrics(snapshot, events, phases, proxies.current)
+    v1 = v1_app(snapshot, operator, tokens, events, phases, logs, measured, leased, proxies.current)
 
-    def stats(_: Request) -> Response:
+    def stats(request: Request) -> Response:
+        if request.client and (header := request.headers.get(proxy_report.HEADER)):
+            proxies.add(header, request.client.host)
+        # Every proxy polls this route, so its cost must not grow with the number of proxies.
         return Json(report.stats(*snapshot()))
 
     def members(_: Request) -> Response:
@@ -268,7 +275,8 @@ def admin_app(
     def dashboard(_: Request) -> Response:
         entries = [entry.to_json() for entry in events.since(None)[0][-EVENTS_SHOWN:]]
         model, now = snapshot()
-        return page_response({**report.stats(model, now), "verdict": verdict(model, now)}, entries)
+        summary = report.stats(model, now, proxies.current())
+        return page_response({**summary, "verdict": verdict(model, now)}, entries)
 
     return Starlette(
         routes=[
@@ -283,9 +291,7 @@ def admin_app(
             Route("/metrics", scraped),
             Route("/logs", written),
             Route("/backups", backups),
-            Mount(
-                "/v1", v1_app(snapshot, operator, tokens, events, phases, logs, measured, leased)
-            ),
+            Mount("/v1", v1),
             *_dry_runs(snapshot),
             *posts(snapshot, operator, tokens),
         ],

@@ -30,6 +30,7 @@ from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS, Watch
 from etcdmesos.adapters.http.server import Json
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.errors import BadUsage
 
 FOLLOWED = ("status", "event")
@@ -56,8 +57,9 @@ def v1_app(
     logs: MemberLogs | None = None,
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
     leased: LeasedKeys | None = None,
+    proxies: Callable[[], Sequence[SeenProxy]] = tuple,
 ) -> Starlette:
-    """The application behind /v1; it takes what `admin_app` takes."""
+    """The application behind /v1; it takes what `admin_app` takes, and the recent proxies."""
 
     def shows(body: Callable[..., Any]) -> Callable[[Request], Response]:
         return lambda _: Json(body(*snapshot()))
@@ -99,7 +101,7 @@ def v1_app(
         operator_name(request, tokens, "the record is not shown")
         return Json(v1.record(*snapshot()))
 
-    watch = Watch(lambda: v1.status(*snapshot()), events)
+    watch = Watch(lambda: v1.status(*snapshot(), proxies()), events)
 
     async def followed(request: Request) -> Response:
         missed, only = _since(request, events), request.query_params.get("only")
@@ -137,9 +139,9 @@ def v1_app(
     described = cache(lambda: document(phases))
     return Starlette(
         routes=[
-            Route("/status", shows(v1.status)),
+            Route("/status", lambda _: Json(v1.status(*snapshot(), proxies()))),
             Route("/members", shows(v1.members)),
-            Route("/findings", shows(v1.findings)),
+            Route("/findings", lambda _: Json(v1.findings(*snapshot(), proxies()))),
             Route("/backups", shows(v1.backups)),
             Route("/logs", written),
             Route("/leftovers/snapshot", left_behind),

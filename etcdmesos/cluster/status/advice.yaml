@@ -285,6 +285,12 @@ findings:
     do: >-
       [Renew the CA](guide/security.md#renew-the-ca) and run a rollout, or switch to [a new CA](guide/security.md#rotate-the-ca).  After
       [an expiry](guide/security.md#when-certificates-have-expired), a scheduler with a valid CA recovers the members
+  proxy_certificate:
+    reasons: proxy_certificate_expires, proxy_certificate_expired
+    means: A proxy reports that its certificate, or its copy of the CA, expires within 30 days or has expired
+    do: >-
+      `etcd-mesos-ctl status -v` lists the proxies.  Give each [a new certificate](guide/security.md#applications) and the current
+      `ca.crt`
   principal:
     means: The cluster is still registered with Mesos without the configured principal
     do: >-

@@ -7,7 +7,7 @@ them.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import Factory, field, frozen
 
@@ -52,6 +52,7 @@ from etcdmesos.cluster.status.corruption import corruption_reasons
 from etcdmesos.cluster.status.defrag import nospace_remedy
 from etcdmesos.cluster.status.disks import slow_disk_warnings
 from etcdmesos.cluster.status.leftovers import lost_write_warnings
+from etcdmesos.cluster.status.proxies import SeenProxy, proxy_certificate_warning
 from etcdmesos.cluster.status.reseed import quorum_loss_reasons
 from etcdmesos.cluster.status.space import quota_warnings, reseed_space_warnings
 from etcdmesos.cluster.status.starts import (
@@ -102,6 +103,7 @@ class FindingKind(enum.Enum):
     QUOTA = "quota"
     RECORD_EXPOSED = "record_exposed"
     CERTIFICATE = "certificate"
+    PROXY_CERTIFICATE = "proxy_certificate"
     ROLE = "role"
     LOST_WRITES = "lost_writes"
     MEMORY = "memory"
@@ -127,8 +129,10 @@ def _finding(kind: FindingKind, reason: Reason, member: str = "") -> Finding:
     return Finding(kind=kind, member=member, text=str(reason), reason=reason)
 
 
-def findings(model: Model, health: Assessment, now: float) -> list[Finding]:
-    """Return everything that is wrong with the cluster."""
+def findings(
+    model: Model, health: Assessment, now: float, proxies: Sequence[SeenProxy] = ()
+) -> list[Finding]:
+    """Return everything that is wrong with the cluster, and with `proxies`."""
     if model.record.uninstalling:
         return []  # the members are being stopped on purpose
     return [
@@ -156,6 +160,7 @@ def findings(model: Model, health: Assessment, now: float) -> list[Finding]:
         *_security_findings(model, now),
         *_findings_by_member(FindingKind.LOST_WRITES, lost_write_warnings(model)),
         *_cluster_findings(FindingKind.DATA_LOSS, unacknowledged_losses(model.record)),
+        *_proxy_findings(proxies, model.unix_time(now)),
     ]
 
 
@@ -173,6 +178,12 @@ def _quorum_findings(model: Model, now: float) -> Iterator[Finding]:
     """Yield a finding if quorum is lost.  It omits what the reseed is waiting for."""
     if loss_reasons := quorum_loss_reasons(model, now):
         yield _finding(FindingKind.NO_QUORUM, loss_reasons[0])
+
+
+def _proxy_findings(proxies: Sequence[SeenProxy], unix_now: float) -> Iterator[Finding]:
+    """Yield at most one finding, however many proxies need a new certificate."""
+    if (reason := proxy_certificate_warning(proxies, unix_now)) is not None:
+        yield _finding(FindingKind.PROXY_CERTIFICATE, reason)
 
 
 def _closure_findings(model: Model, now: float) -> Iterator[Finding]:

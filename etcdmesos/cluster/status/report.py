@@ -5,6 +5,7 @@ The fields of the original etcd-mesos come first, and their names never change.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from etcdmesos.cluster.queries.alarms import alarm_kinds
@@ -26,6 +27,7 @@ from etcdmesos.cluster.status.defrag import defrag_stats
 from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.migration import external_member_stats
 from etcdmesos.cluster.status.progress import progress_of
+from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.cluster.status.restore import restore_stats
 from etcdmesos.cluster.status.why import describe_standby, reasons, why
 from etcdmesos.etcd.members import MemberHealth
@@ -35,8 +37,8 @@ from etcdmesos.units import iso
 STANDBY = "standby"
 
 
-def stats(model: Model, now: float) -> dict[str, Any]:
-    """Return the body of GET /stats."""
+def stats(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[str, Any]:
+    """Return the body of GET /stats.  `proxies` affect only its findings."""
     state = assess(model, now)
     record = model.record
     phase_reasons = reasons(model, now)
@@ -83,15 +85,15 @@ def stats(model: Model, now: float) -> dict[str, Any]:
                 "text": finding.text,
                 "reason": str(finding.reason.code),
             }
-            for finding in current_findings(model, now)
+            for finding in current_findings(model, now, proxies)
         ],
         "members": members(model, now),
     }
 
 
-def current_findings(model: Model, now: float) -> list[Finding]:
+def current_findings(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> list[Finding]:
     """Return the cluster's findings.  A standby has none, because it does not probe the members."""
-    return [] if role(model) == STANDBY else findings(model, assess(model, now), now)
+    return [] if role(model) == STANDBY else findings(model, assess(model, now), now, proxies)
 
 
 def members(model: Model, now: float) -> list[dict[str, Any]]:

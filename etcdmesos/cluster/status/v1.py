@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from etcdmesos.cluster.data_loss import unacknowledged_losses
@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import backup_list, s3_settings
 from etcdmesos.cluster.status.forecast import forecast_stats
+from etcdmesos.cluster.status.proxies import SeenProxy, proxy_list
 from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
@@ -39,9 +40,9 @@ _LEGACY_MEMBER_FIELDS = ("rpcPort", "clientPort", "httpPort", "type")
 _CAMEL_CASE_BOUNDARY = re.compile("(?<=[a-z])(?=[A-Z])")
 
 
-def status(model: Model, now: float) -> dict[str, Any]:
+def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[str, Any]:
     """Return the body of GET /v1/status."""
-    stats = report.stats(model, now)
+    stats = report.stats(model, now, proxies)
     counters = {name: stats.pop(old_name) for old_name, name in _COUNTER_NAMES.items()}
     serving = bool(stats["healthy"])
     for name in _REDUNDANT_FIELDS:
@@ -52,6 +53,7 @@ def status(model: Model, now: float) -> dict[str, Any]:
         "data_loss": _data_loss_json(model),
         "security": _security_json(model),
         "schedulers": scheduler_list(model),
+        "proxies": proxy_list(proxies, model.unix_time(now)),
         "phase": stats.pop("phase"),
         "phase_since": _iso_time(model, model.phase_since),
         "pause": _pause_json(model, now),
@@ -110,9 +112,9 @@ def members(model: Model, now: float) -> dict[str, Any]:
     return {"members": [_convert_member(member) for member in report.members(model, now)]}
 
 
-def findings(model: Model, now: float) -> dict[str, Any]:
+def findings(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[str, Any]:
     """Return the body of GET /v1/findings."""
-    return {"findings": report.stats(model, now)["findings"]}
+    return {"findings": report.stats(model, now, proxies)["findings"]}
 
 
 def backups(model: Model, _now: float) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import { login } from "./login.js";
 import { logs } from "./logs.js";
 import { members } from "./members.js";
 import { progress } from "./progress.js";
+import { proxies } from "./proxies.js";
 import { schedulers } from "./schedulers.js";
 import { active, follow, isStandby, own } from "./source.js";
 import { findings, identity, loss, masthead, state, tiles } from "./state.js";
@@ -19,7 +20,7 @@ import { duration } from "./words.js";
 
 const SECTIONS = {
   masthead, login, loss, state, findings, progress, tiles, members, timeline, incidents, events, schedulers,
-  backups, actions, past, statechart, identity, dialog, logs,
+  proxies, backups, actions, past, statechart, identity, dialog, logs,
 };
 const STALE_SECONDS = 13;
 

@@ -1,0 +1,58 @@
+"""What a proxy reports about itself, in a header of each GET /stats.
+
+Any client of the admin port can send this header, so `decode` accepts only short, plain values.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+
+from attrs import asdict, fields_dict, frozen
+
+from etcdmesos.units import YEAR_10000
+
+HEADER = "Etcd-Mesos-Proxy"
+MAX_HEADER_LENGTH = 4096
+MAX_WORD_LENGTH = 100
+_NOT_VISIBLE_ASCII = re.compile(r"[^!-~]")
+
+
+@frozen(kw_only=True)
+class ProxyReport:
+    """One proxy, as it describes itself."""
+
+    framework: str
+    """The name of the framework whose cluster the proxy serves."""
+    host: str
+    listen: str
+    """The address that its clients connect to."""
+    version: str
+    certificate_expiry: float | None
+    """A Unix time, or None if the proxy has no certificates."""
+
+
+def as_word(text: str) -> str:
+    """Return `text` in the form that `decode` accepts for a host, an address or a version."""
+    return _NOT_VISIBLE_ASCII.sub("?", text[:MAX_WORD_LENGTH]) or "?"
+
+
+def encode(report: ProxyReport) -> str:
+    """Return the value of the header, which is JSON in ASCII."""
+    return json.dumps(asdict(report))
+
+
+def decode(header: str) -> ProxyReport | None:
+    """Parse the header, or return None if it is malformed.  Unknown fields are ignored."""
+    if len(header) > MAX_HEADER_LENGTH:
+        return None
+    try:
+        document = json.loads(header)
+        report = ProxyReport(**{name: document[name] for name in fields_dict(ProxyReport)})
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return None
+    words = (report.host, report.listen, report.version)
+    words_valid = all(isinstance(word, str) and word == as_word(word) for word in words)
+    expiry = report.certificate_expiry
+    expiry_valid = expiry is None or (type(expiry) in (int, float) and 0 <= expiry < YEAR_10000)
+    return report if isinstance(report.framework, str) and words_valid and expiry_valid else None
