@@ -20,6 +20,8 @@ USERS = (AUTH, b"authRoles", b"authUsers")
 # Names in META; their values are written like the names in KEYS.
 SCHEDULED_COMPACTION = b"scheduledCompactRev"
 FINISHED_COMPACTION = b"finishedCompactRev"
+CONSISTENT_INDEX = b"consistent_index"
+"""This name in META has the raft index of the last applied entry, as a NUMBER."""
 # Names in AUTH.
 AUTH_ENABLED = b"authEnabled"
 AUTH_REVISION = b"authRevision"

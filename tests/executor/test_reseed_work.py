@@ -5,11 +5,12 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+import shutil
 import signal
 import socket
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
@@ -18,6 +19,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
@@ -127,19 +129,26 @@ def tool_of(version: str) -> Path:
 @pytest.fixture
 def served(version: str) -> Iterator[Tool]:
     """The tool as a scheduler serves it that was given another etcd than the member runs."""
-    path = tool_of(next(other for other in VERSIONS if other != version))
+    with serving(tool_of(next(other for other in VERSIONS if other != version))) as tool:
+        yield tool
+
+
+@contextmanager
+def serving(path: Path) -> Iterator[Tool]:
     handler = partial(SimpleHTTPRequestHandler, directory=str(path.parent))
     handler.log_message = lambda *_: None  # type: ignore[attr-defined]
     with QuietServer(("127.0.0.1", 0), handler) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
-        yield Tool(
-            name=path.name,
-            url=f"http://127.0.0.1:{server.server_address[1]}/{path.name}",
-            sha256=hashlib.sha256(path.read_bytes()).hexdigest(),
-        )
-        server.shutdown()
-        thread.join()
+        try:
+            yield Tool(
+                name=path.name,
+                url=f"http://127.0.0.1:{server.server_address[1]}/{path.name}",
+                sha256=hashlib.sha256(path.read_bytes()).hexdigest(),
+            )
+        finally:
+            server.shutdown()
+            thread.join()
 
 
 def restore_of(saved: ev.SnapshotSaved, tool: Tool, member: EtcdProcess) -> RestoreSeed:
@@ -301,6 +310,67 @@ def test_a_copy_of_an_etcd_with_users_needs_none_and_keeps_them(
         assert "user name is empty" in Gateway(member.client_url, PATIENCE).list_members().refusal
         words = ("get", "key", "--print-value-only")
         assert etcdctl(version, member.client_url, *words, user="root:secret") == "x\n"
+
+
+def test_every_seed_refuses_the_tokens_of_earlier_clusters(
+    version: str, work: Reseed, served: Tool, posted: Posted, tmp_path: Path
+) -> None:
+    """etcd would otherwise wait for the token's raft index, and the client would hang.  The second
+    seed has only an old snapshot, and the third one has a copy of the second one's data."""
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        [member] = cluster.members
+        url = member.client_url
+        gateway = Gateway(url, PATIENCE)
+        for n in range(20):
+            put(url, f"key-{n}")
+        enable_users(version, url, "root:secret")
+        for generation, data_is_lost in enumerate((False, True, False), 2):
+            etcdctl(version, url, "put", "last", str(generation), user="root:secret")
+            token, _ = gateway.authenticate("root", "secret")
+            member.kill()
+            if data_is_lost:
+                shutil.rmtree(tmp_path / DATA / "member")
+            else:
+                work.submit(evolve(COPY, path=f"reseed/{generation}/copy.db"))
+                saved = posted.next(ev.SnapshotSaved)
+            work.submit(evolve(restore_of(saved, served, member), aside=f"aside/m0-{generation}"))
+            posted.next(ev.SeedRestored)
+            end = read_log_end(tmp_path / DATA)
+            assert end.last_index == end.commit_index > int(token.partition(".")[2])
+            member.start(f"m0={member.peer_url}")
+            until(member.leader, "the seed serves")
+            headers = {"Authorization": token}
+            body = b'{"key": "eA=="}'
+            response = ask(url, "/v3/kv/put", Deadline.of(PATIENCE), body=body, headers=headers)
+            assert b"invalid auth token" in response.body
+        assert etcdctl(version, url, "get", "last", user="root:secret") == "last\n4\n"
+
+
+DAMAGES_ITS_FIRST_RESULT = """#!/bin/sh
+{tool} "$@" || exit
+[ -e damaged ] || echo unknown format | tee damaged {data}/member/snap/*.snap
+"""
+
+
+def test_a_seed_serves_even_if_its_raft_index_cannot_be_raised(
+    version: str, work: Reseed, posted: Posted, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The attempt fails after it has changed the log, so the snapshot is restored again."""
+    script = tmp_path / "etcdutl"
+    script.write_text(DAMAGES_ITS_FIRST_RESULT.format(tool=tool_of(version), data=DATA))
+    script.chmod(0o755)
+    with etcd_cluster(version, 1, tmp_path) as cluster, serving(script) as tool:
+        [member] = cluster.members
+        put(member.client_url, "before")
+        member.kill()
+        work.submit(COPY)
+        work.submit(restore_of(posted.next(ev.SnapshotSaved), tool, member))
+        posted.next(ev.SeedRestored)
+        assert "the raft index cannot be raised" in caplog.text
+        member.start(f"m0={member.peer_url}")
+        until(member.leader, "the seed serves")
+        put(member.client_url, "after")
+        assert keys(member.client_url) == 2
 
 
 def test_a_restore_that_fails_leaves_all_to_be_put_back(

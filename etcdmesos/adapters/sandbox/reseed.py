@@ -42,11 +42,13 @@ from etcdmesos.adapters.sandbox.files import (
     sha256_of,
     size_of,
 )
+from etcdmesos.adapters.sandbox.raft_index import known_indexes, raise_index
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members, read_revision
 from etcdmesos.adapters.sandbox.v2_data import has_v2_keys, old_entry, refused_entry
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MARGIN_BYTES, NEW_LOG_BYTES, disk_needed_to_run
+from etcdmesos.etcd.seed_index import seed_index
 from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
@@ -380,6 +382,14 @@ class Reseed(Port):
         move(data, aside)
         within = RESTORE_WITHIN + size / COPY_BYTES_PER_SECOND
         self._programs.run(tool, restore_arguments(command), within)
+        unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
+        try:
+            raise_index(data, seed_index(unix_time, known_indexes(snapshot, aside)))
+        except (EtcdMesosError, OSError) as error:
+            # A cluster whose clients need a restart is better than no cluster.
+            log.warning("the raft index cannot be raised, so the seed starts at 1: %s", error)
+            shutil.rmtree(data)
+            self._programs.run(tool, restore_arguments(command), within)
         self._programs.go_on()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)

@@ -207,19 +207,19 @@ def _is_torn(log: Content, at: int, previous: int) -> bool:
         record = record_at(log, at)
     except StreamFailed:
         return True
-    return record.crc != _crc(record_at(log, previous).crc, record.data)
+    return record.crc != crc32c(record_at(log, previous).crc, record.data)
 
 
 def framed(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
     """A new frame, and its CRC."""
-    crc = _crc(previous_crc, data)
+    crc = crc32c(previous_crc, data)
     record = encoded({1: kind, 2: crc, 3: data})
     padding = -len(record) % 8
     length = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return _LENGTH.pack(length) + record + bytes(padding), crc
 
 
-def _crc(previous: int, data: bytes) -> int:
+def crc32c(previous: int, data: bytes) -> int:
     """CRC-32C, which the standard library lacks.  It takes about 0.1 s per MiB."""
     table, crc = _crc_table(), previous ^ 0xFFFFFFFF
     for byte in data:
