@@ -37,6 +37,11 @@ def format_version(version: tuple[int, ...]) -> str:
     return ".".join(map(str, version))
 
 
+def has_linearizable_member_list(version: str) -> bool:
+    """Return whether MemberList can wait for a quorum.  etcd 3.4 silently ignores that request."""
+    return (parse_version(version) or OLDEST_SUPPORTED) >= (3, 5, 0)
+
+
 def option_arguments(name: str, value: object, version: str) -> tuple[str, ...]:
     """Return the argument that sets the option `name`, spelled as this etcd `version` expects.
 

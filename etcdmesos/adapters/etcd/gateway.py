@@ -34,6 +34,7 @@ from etcdmesos.adapters.etcd.without_login import (
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import COMMON_NAME_ERROR, is_auth_disabled_error, is_compacted
 from etcdmesos.etcd.members import Alarm, ListedMember, MemberHealth, MemberList
+from etcdmesos.etcd.versions import has_linearizable_member_list
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.etcd.user import EtcdUser
@@ -50,6 +51,9 @@ __all__ = [
 ]
 
 T = TypeVar("T")
+
+FUTURE_REVISION = 2**63 - 1
+"""A request for the hash of this revision shows whether etcd needs a user, and is not logged."""
 
 _ID_MAX = 2**64 - 1
 _ALARM = re.compile(r"(?:\bmemberID:(\d+) +)?\balarm:(\w+)")
@@ -134,6 +138,9 @@ class Gateway:
         `itself_will_do`, others get a list with this voter in it.
         """
         deadline = Deadline.of(self.timeout)
+        alone = itself_will_do and self.client_url.startswith("https:")
+        if alone and (listing := self._list_without_denied_read(deadline)):
+            return listing
         # 3.4 has no linearizable list, and JSON calls get a local one from 3.5 too unless they ask:
         # a linearizable read first makes the member catch up with all that was committed.
         refusal = self._reads_with_quorum(deadline)
@@ -142,10 +149,37 @@ class Gateway:
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            alone = itself_will_do and self.client_url.startswith("https:")
             told_to_all = voter_told_to_all if alone else list_told_to_all
             return told_to_all(self.client_url, deadline, error, self.tls_identity)
         return evolve(_member_list(answer), refusal=refusal)
+
+    def _list_without_denied_read(self, deadline: Deadline) -> MemberList | None:
+        """Return the list of a cluster with users, or None if a read must confirm the quorum.
+
+        With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the
+        members every two seconds.  Raises GatewayError.
+        """
+        refusal = self._refusal_of_hash(deadline)
+        if not refusal or not has_linearizable_member_list(self._version("etcdserver", deadline)):
+            return None
+        try:
+            answer = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
+        except GatewayError as error:
+            if error.lacks_access:
+                return None
+            raise
+        return evolve(_member_list(answer), refusal=refusal)
+
+    def _refusal_of_hash(self, deadline: Deadline) -> str:
+        """Return etcd's error if it needs a user.  Older versions lack this route, and give ""."""
+        try:
+            self.call("/v3/maintenance/hashkv", {"revision": str(FUTURE_REVISION)}, deadline)
+        except GatewayError as error:
+            if error.lacks_access:
+                return str(error)
+            if error.code is None and error.outcome is not Outcome.NOT_ETCD:
+                raise
+        return ""
 
     def confirm_quorum(self) -> None:
         """Return if a quorum answers, whoever asks.  Raises GatewayError."""
@@ -168,14 +202,12 @@ class Gateway:
 
     def cluster_version(self) -> str:
         """etcd's cluster version; "" while there is none.  Raises GatewayError."""
-        answer = ask(
-            self.client_url,
-            "/version",
-            Deadline.of(self.timeout / _PARTS),
-            tls_identity=self.tls_identity,
-        )
-        said = _read(lambda: str(json.loads(answer.body)["etcdcluster"]))
-        return said if said[:1].isdigit() else ""
+        return self._version("etcdcluster", Deadline.of(self.timeout / _PARTS))
+
+    def _version(self, name: str, deadline: Deadline) -> str:
+        answer = ask(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
+        version = _read(lambda: str(json.loads(answer.body)[name]))
+        return version if version[:1].isdigit() else ""
 
     def list_members_without_quorum(self) -> MemberList:
         """The list as this member has applied it, perhaps long outdated.  Raises GatewayError.

@@ -19,6 +19,7 @@ from cryptography import x509
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import client_of_one
+from etcdmesos.adapters.etcd.gateway import FUTURE_REVISION
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, ask
 from etcdmesos.adapters.etcd.ttl_queue import BATCH, TtlQueue
@@ -37,7 +38,6 @@ _PAUSE_SECONDS = 0.05
 """After a batch that was not full, so that many puts with one lease share a request."""
 _RETRY_SECONDS = 0.25
 _AUTH_REVISION = re.compile(rb"\netcd_debugging_auth_revision (\d+(?:\.\d+)?(?:e\+\d\d)?)\n")
-_FUTURE_REVISION = 2**63 - 1
 
 
 class WatchedMember:
@@ -138,7 +138,7 @@ class WatchedMember:
     def _needs_user(self, deadline: Deadline) -> bool:
         """Asks for the hash of a revision that does not exist: etcd checks the user first, and logs
         neither refusal.  AuthStatus goes through raft, and a refused read is logged as an error."""
-        request = rpc.HashKVRequest(revision=_FUTURE_REVISION)
+        request = rpc.HashKVRequest(revision=FUTURE_REVISION)
         try:
             _call(self._client.maintenancestub.HashKV, request, deadline)
         except GatewayError as error:

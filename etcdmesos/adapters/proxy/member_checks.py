@@ -17,6 +17,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
 from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
 from etcdmesos.etcd.errors import is_access_denied
+from etcdmesos.etcd.versions import has_linearizable_member_list
 from etcdmesos.proxy.model import CheckMember, MemberChecked
 from etcdmesos.proxy.routing import Condition, Endpoint
 from etcdmesos.statemachine.ports import Post
@@ -83,11 +84,13 @@ class _Probe:
         self._opened = ExitStack()
         self._http = http.client.HTTPConnection(*host_and_port(endpoint.url))
         self._http.auto_open = 0
+        self._avoids_reads: bool | None = None  # decided when a read is first denied
         self._identified = False
 
     def close(self) -> None:
         self._http.close()
         self._opened.close()
+        self._avoids_reads = None
         self._identified = False
 
     def check(self) -> tuple[Condition, str]:
@@ -118,12 +121,12 @@ class _Probe:
             self._http.sock = self._opened.enter_context(connection)
             self._http.sock.settimeout(TIMEOUT)
         if self._identified:
-            self._read(serializable=False)
+            self._confirm_quorum()
             return Condition.SERVING
         # A serializable read needs no quorum, so it also tells a slow member from a frozen one.
         self._identify(self._read(serializable=True))
         try:
-            self._read(serializable=False)
+            self._confirm_quorum()
         except TimeoutError:
             self.close()
             raise _CheckFailed(Condition.DEGRADED, f"reads take over {TIMEOUT:g} s") from None
@@ -140,13 +143,30 @@ class _Probe:
             raise _CheckFailed(Condition.DOWN, f"member {member_id:016x} now has this address")
         self._identified = True
 
+    def _confirm_quorum(self) -> None:
+        """Return once the member has applied everything that a quorum has committed."""
+        if self._avoids_reads and self._call("/v3/cluster/member/list", {"linearizable": True}):
+            # Unlike the list, an empty transaction waits while the database is being defragmented.
+            self._request("POST", "/v3/kv/txn", b"{}")
+        else:
+            self._read(serializable=False)
+
     def _read(self, *, serializable: bool) -> Mapping[str, Any] | None:
         """Read a key, and return the response header.
 
         Returns None if etcd requires a user, which it checks only after it has reached a quorum.
         """
         request = {"key": "AA==", "countOnly": True, "serializable": serializable}
-        status, body = self._request("POST", "/v3/kv/range", json.dumps(request).encode())
+        header = self._call("/v3/kv/range", request)
+        if header is None and self._endpoint.uses_tls and self._avoids_reads is None:
+            # With TLS, etcd logs a stack trace for each read that it denies.
+            _, versions = self._request("GET", "/version")
+            self._avoids_reads = has_linearizable_member_list(json.loads(versions)["etcdserver"])
+        return header
+
+    def _call(self, path: str, request: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        """Return the response header, or None if etcd requires a user."""
+        status, body = self._request("POST", path, json.dumps(request).encode())
         if status == http.client.OK:
             return dict(json.loads(body)["header"])
         error = one_line(body)

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import json
+import queue
 import threading
 import uuid
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from etcdmesos import discovery
+from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.proxy.model import CheckMember
+from etcdmesos.proxy.routing import Condition, Endpoint
 from tests import real_zookeeper
 from tests.adapters.locator.servers import Server, id_of, master, scheduler, url_of
 from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, EtcdCluster, EtcdProcess, enable_users, etcd_cluster
+from tests.real_etcd import VERSIONS, EtcdCluster, EtcdProcess, enable_users, etcd_cluster, etcdctl
 from tests.tls_front import TlsFront, tls_front
-from tests.waiting import until
+from tests.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 
@@ -177,6 +183,33 @@ def test_by_a_certificate_that_is_for_a_user(
         assert (found.voters, found.has_users) == (before.voters, True)
         with discovery.connect(found, **files) as client:
             client.put("key", "value")
+        _check_what_a_proxy_makes_a_member_log(address, member)
+
+
+def _check_what_a_proxy_makes_a_member_log(master_address: str, member: EtcdProcess) -> None:
+    """Lookups and checks without a user log no errors, and still notice the loss of the quorum."""
+    files = {"ca_file": "ca.crt", "cert_file": "m.crt", "key_file": "m.key"}
+    identity = of_files(*files.values())
+    [voter] = discovery.discover(master_address, "c", **files).voters
+    results = queue.Queue()
+    with closing(MemberChecks(results.put, identity)) as checks:
+
+        def serves() -> bool:
+            checks.submit(CheckMember(endpoint=Endpoint(member_id=voter.id, url=member.client_url)))
+            return results.get(timeout=LIMIT).condition is Condition.SERVING
+
+        def serves_without_errors() -> bool:
+            start = len(member.log())
+            assert discovery.discover(master_address, "c", **files).has_users
+            return serves() and '"level":"error"' not in member.log()[start:]
+
+        until(serves_without_errors, "a lookup and a check log no error")
+        root = ("--cacert=ca.crt", "--cert=root.crt", "--key=root.key")
+        add = ("member", "add", "absent", f"--peer-urls=http://127.0.0.1:{free_port()}")
+        etcdctl(member.version, member.client_url, *root, *add, "--write-out=json")
+        assert not serves()
+        with pytest.raises(discovery.NotFound):
+            discovery.discover(master_address, "c", wait_seconds=0, **files)
 
 
 def _files(system: str, front: TlsFront) -> dict[str, str]:
