@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from etcdmesos.backups.keys import MAX_KEYS_PRINTED, Entry, Names, key_text, matches_backup, pairs
+from etcdmesos.units import exact_duration
 from etcdmesos.untrusted_text import printable, truncate_name
 
 EFFECTS = {
@@ -52,3 +53,21 @@ def describe_leased_changes(changes: Mapping[str, Names]) -> Iterator[str]:
             yield f"  {printable(truncate_name(key_text(key)))}"
         if names.count > MAX_KEYS_PRINTED:
             yield f"  … and {names.count - MAX_KEYS_PRINTED} more"
+
+
+def describe_overlap(ttls: Mapping[bytes, int] | None) -> str:
+    """Say how long a lock can have two holders if all leases are dropped, or "" if there are none.
+
+    `ttls` has the granted TTL of each lease by one of its keys, and is None if some are unknown.
+    The remaining time would be no bound: a holder can renew its lease until the members stop.
+    """
+    if ttls is None:
+        return "warning: the longest TTL is unknown, because there are too many leases to read"
+    ttl, key = max(((ttl, key) for key, ttl in ttls.items()), default=(0, b""))
+    if not ttl:
+        return ""
+    return (
+        f"warning: with the current leases, a lock can have two holders for up to "
+        f"{exact_duration(ttl)} after the members stop; that is the longest TTL, and belongs to "
+        f"{printable(truncate_name(key_text(key)))}"
+    )

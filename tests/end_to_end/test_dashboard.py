@@ -82,6 +82,8 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
         window.picture(tmp_path / "leases.png")
         window.run("document.querySelector('[name=without_leased]').click()")
         window.wait(SHOWN.format("dialog"), "Leased keys that would be deleted")
+        window.wait(SHOWN.format("dialog"), "two holders at the same time")
+        window.wait(SHOWN.format("dialog"), "two holders for up to 1h after")
         window.press("Restore to a point in time")
         until(lambda: status()["restores"], "it is restored")
         assert until(lambda: keys(url, "/key"), "it serves") == {"/key": "good"}

@@ -22,7 +22,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, key_names_json
-from etcdmesos.backups.leases import describe_leased_changes, leased_changes
+from etcdmesos.backups.leases import describe_leased_changes, describe_overlap, leased_changes
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.requests.restore import dry_run_of_restore
@@ -38,6 +38,10 @@ from etcdmesos.etcd.users import Users
 PAGE_SECONDS = 10.0
 CLUSTER_SECONDS = 120.0
 """The time limit for reading all keys of the cluster."""
+TTL_SECONDS = 10.0
+"""The time limit for reading the TTLs.  Each lease needs its own request."""
+MAX_LEASES = 1000
+"""With more leases, no TTL is read."""
 QUEUE_SECONDS = 10.0
 """How long a request waits for the previous one.  Each needs disk space for the backup."""
 
@@ -91,6 +95,7 @@ class LeasedKeys:
     def _compare(
         self, check: CheckBackup, keys: Keys, users: Users, *, without_leased: bool
     ) -> dict[str, Any]:
+        leases = ClusterLeases()
         with closing(self.open_snapshots()) as snapshots:
             found = snapshots.check(check)
             if isinstance(found, BackupDamaged):
@@ -99,9 +104,11 @@ class LeasedKeys:
                 snapshots.copy(found.point, check.seconds, check.room) as path,
                 Database(path) as database,
             ):
+                cluster = leases.collect(_in_time(keys.below(b"")))
                 changes = leased_changes(
-                    database.newest(b""), _in_time(keys.below(b"")), without_leased=without_leased
+                    database.newest(b""), cluster, without_leased=without_leased
                 )
+        overlap = describe_overlap(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
         # Only the snapshot shows these, so the dry run may not have them.
         warnings = (
             found.point.caveat and f"warning: {found.point.caveat}",
@@ -111,8 +118,34 @@ class LeasedKeys:
             "backup": found.point.name,
             "revision": database.facts.revision,
             **{effect: key_names_json(names) for effect, names in changes.items()},
-            "lines": [*describe_leased_changes(changes), *filter(None, warnings)],
+            "lines": [*describe_leased_changes(changes), *filter(None, (overlap, *warnings))],
         }
+
+
+class ClusterLeases:
+    """The leases of the running cluster's keys."""
+
+    def __init__(self) -> None:
+        self._first_keys: dict[int, bytes] = {}
+
+    def collect(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """Yield `entries`, and remember their leases."""
+        for entry in entries:
+            if entry.lease and len(self._first_keys) <= MAX_LEASES:
+                self._first_keys.setdefault(entry.lease, entry.key)
+            yield entry
+
+    def read_ttls(self, read_ttl: Callable[[int], int]) -> dict[bytes, int] | None:
+        """Return each lease's TTL by its first key, or None if there are too many to read."""
+        if len(self._first_keys) > MAX_LEASES:
+            return None
+        deadline = time.monotonic() + TTL_SECONDS
+        ttls = {}
+        for lease, key in self._first_keys.items():
+            if time.monotonic() > deadline:
+                return None
+            ttls[key] = read_ttl(lease)
+        return ttls
 
 
 def _in_time(entries: Iterable[Entry]) -> Iterator[Entry]:

@@ -71,6 +71,10 @@ class Keys:
             found = [(one.key, len(one.value)) for one in entries]
             page = page.next_page(found, int(answer.get("count", 0)))
 
+    def granted_ttl(self, lease: int) -> int:
+        """Return the seconds for which a renewal extends `lease`, or 0 if it no longer exists."""
+        return int(self._ask("lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0))
+
     def put_back(self, differences: Sequence[Difference]) -> list[Difference]:
         """Make these keys as they are wanted, all in one transaction if etcd takes that.
 

@@ -72,6 +72,10 @@ _WITHOUT_LEASED = (
     "leases and their keys are left out, so applications lose their locks and elect their leaders "
     "again"
 )
+_TWO_HOLDERS = (
+    "warning: a lock can have two holders at the same time, because its holder may not notice the "
+    "loss for up to one TTL of its lease; to avoid that, stop the applications that use locks first"
+)
 _ROLLBACK_STEPS = (
     "1. the backup is checked",
     "2. an undo backup is taken: the result shows the command that undoes this",
@@ -219,8 +223,10 @@ def dry_run_of_restore(
     else:
         blocker = restore_request_blocker(model)
         steps = _restore_steps(model)
-    if is_rollback or without_leased:
-        steps.append(_WITHOUT_LEASED if without_leased else _WITH_LEASED)
+    if without_leased:
+        steps += [_WITHOUT_LEASED, _TWO_HOLDERS]
+    elif is_rollback:
+        steps.append(_WITH_LEASED)
     try:
         source = evolve(parse_backup_source(model, text), at=at)
         backup = None

@@ -6,9 +6,10 @@ import pytest
 from starlette.applications import Starlette
 from starlette.routing import Route
 
+from etcdmesos.adapters.admin.leased_keys import MAX_LEASES, ClusterLeases
 from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
-from etcdmesos.backups.leases import describe_leased_changes, leased_changes
+from etcdmesos.backups.leases import describe_leased_changes, describe_overlap, leased_changes
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
@@ -43,6 +44,35 @@ def test_many_events_do_not_hide_a_lock():
         describe_leased_changes(leased_changes([LOCK], [*events, TAKEN], without_leased=False))
     )
     assert (lines[1], lines[3], lines[-1]) == ("  k", r"  event\xff\n00000", "  … and 4980 more")
+
+
+def overlap(*ttls):
+    """The warning for a cluster that has a plain key, and a lock with each of these TTLs."""
+    by_lease = dict(enumerate(ttls, 1))
+    locks = [Entry(key=b"lock\n%d" % lease, value=b"", lease=lease) for lease in by_lease]
+    leases = ClusterLeases()
+    assert list(leases.collect([PLAIN, *locks])) == [PLAIN, *locks]
+    return describe_overlap(leases.read_ttls(by_lease.__getitem__))
+
+
+def test_the_time_with_two_holders_is_never_understated():
+    assert overlap() == overlap(0) == ""
+    assert "two holders for up to 3601s" in overlap(15, 3601, 0)
+    assert overlap(15, 3601, 0).endswith(r"lock\n2")
+    assert "up to 15s" in overlap(*[15] * MAX_LEASES)
+    assert "the longest TTL is unknown" in overlap(*[15] * MAX_LEASES, 3600)
+
+
+@pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
+def test_the_dry_run_and_the_confirmation_warn_of_two_holders(story, capsys):
+    command = "restore -over-living -without-leased"
+    with cluster(story) as running:
+        _, screen = on_a_terminal(running.environment, command)
+        ctl.run([*command.split(), "-dry-run"], running.environment)
+    assert QUESTION in screen
+    for output in screen, capsys.readouterr().out:
+        assert "two holders at the same time" in output
+        assert "up to one TTL" in output
 
 
 def test_says_why_there_is_no_comparison(capsys):
