@@ -143,10 +143,10 @@ test-long: all run-mesos ## run the slow tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: test-apps
-test-apps: all etcd mesos ## run kube-apiserver and Patroni on a real cluster through failures (PYTEST_FLAGS=)
+test-apps: all etcd mesos ## run kube-apiserver and Patroni on a real cluster through failures (AUTH=on|off PYTEST_FLAGS=)
 	@$(PYTHON) packaging/debian.py ip nft
 	@for app in kubernetes postgresql patroni; do .venv/bin/python packaging/fetch_apps.py $$app >/dev/null || exit; done
-	@.venv/bin/python -m tests.apps.run $(PYTEST_FLAGS)
+	@for auth in $(or $(AUTH),off on); do AUTH=$$auth .venv/bin/python -m tests.apps.run $(PYTEST_FLAGS) || exit; done
 
 .PHONY: chaos
 chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check what its clients see (MINUTES= SEED= FLIP=no)

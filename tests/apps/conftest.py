@@ -14,9 +14,10 @@ from tests.apps.database import Database
 from tests.apps.etcd import Etcd
 from tests.apps.kubernetes import Kubernetes
 from tests.apps.patroni import patroni
-from tests.apps.run import isolated
+from tests.apps.run import AUTH, isolated
+from tests.apps.users import kubernetes_flags, patroni_login
 from tests.chaos.hosts import machines
-from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.credentials import Certificates, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import on
 
@@ -31,7 +32,7 @@ def etcd(tmp_path_factory):
     if not real_mesos.here():
         pytest.fail("these tests need Apache Mesos: run `make mesos`", pytrace=False)
     folder = tmp_path_factory.mktemp("apps")
-    print(f"\nafter a failure, the logs are in {folder}")
+    print(f"\nauthentication is {AUTH}; after a failure, the logs are in {folder}")
     (folder / "backups").mkdir()
     flags = (
         f"-backup-url=file://{folder}/backups",
@@ -39,8 +40,14 @@ def etcd(tmp_path_factory):
         "-reseed-timeout=20",
         "-sandbox-disk-limit=1024",
     )
+    if AUTH == "on":
+        flags += (user_flag(folder), "-certificate-domain=localhost")
     with machines(folder, HOSTS, apart=True) as hosts, on(folder, hosts.master) as stand:
-        yield Etcd(stand, hosts, *flags, tls=Certificates.create(folder / "tls")).start()
+        cluster = Etcd(stand, hosts, *flags, tls=Certificates.create(folder / "tls")).start()
+        if AUTH == "on":
+            cluster.add_history()
+            cluster.enable_users()
+        yield cluster
         lines = [line for scheduler in stand.started for line in scheduler.daemon.drain()]
         (folder / "scheduler.log").write_text("\n".join(lines))
 
@@ -50,7 +57,7 @@ def proxy_for(application, etcd):
     flags = ("-front=tcp", f"-cluster-name={etcd.name}", *etcd.tls.client_flags)
     with proxy(etcd.stand.master, etcd.version, *flags) as started:
         try:
-            started.put("/started", application)
+            started.daemon.wait_for_part("forwarding new connections")
             yield started
         finally:
             (etcd.folder / f"proxy-{application}.log").write_text(started.said())
@@ -61,7 +68,7 @@ def kubernetes(etcd):
     address = f"--advertise-address={etcd.stand.master.partition(':')[0]}"
     with (
         proxy_for("kubernetes", etcd) as front,
-        apiserver(etcd.folder / "kubernetes", f"--etcd-servers={front.url}", address) as server,
+        apiserver(etcd.folder / "kubernetes", *kubernetes_flags(etcd, front), address) as server,
     ):
         clients = Kubernetes(server, etcd)
         with repeating(clients.writes.step), repeating(clients.informer.step):
@@ -71,11 +78,12 @@ def kubernetes(etcd):
 
 @pytest.fixture(scope="module")
 def database(etcd):
+    login = patroni_login(etcd)
     with (
         proxy_for("pg1", etcd) as first_proxy,
         proxy_for("pg2", etcd) as second_proxy,
-        patroni(etcd.folder / "pg1", first_proxy) as first,
-        patroni(etcd.folder / "pg2", second_proxy) as second,
+        patroni(etcd.folder / "pg1", first_proxy, login) as first,
+        patroni(etcd.folder / "pg2", second_proxy, login) as second,
     ):
         client = Database([first, second], etcd)
         with repeating(client.writes.step):

@@ -2,6 +2,7 @@
 
 import json
 from base64 import b64decode
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from tests.end_to_end.clusters import Cluster
@@ -23,6 +24,12 @@ class Etcd(Cluster):
     def write(self, key, value):
         """Returns the revision."""
         return json.loads(self.etcdctl("put", key, value, "-w=json"))["header"]["revision"]
+
+    def add_history(self):
+        """etcd's default token names the raft index of its login.  Without these writes, a new
+        cluster would soon reach that index, which would hide a client that waits for it."""
+        with self.client() as client, ThreadPoolExecutor(20) as pool:
+            list(pool.map(lambda number: client.put("/history", str(number)), range(5000)))
 
     def make_leader(self, member):
         if self.healthy()["leader"] != member:

@@ -60,13 +60,13 @@ class Node:
 
 
 @contextmanager
-def patroni(folder, proxy):
+def patroni(folder, proxy, login):
     """A node that is starting.  Its PostgreSQL runs until the tests' namespaces are removed."""
     node = Node(folder, proxy)
     settings = {
         "scope": SCOPE,
         "name": node.name,
-        "etcd3": {"host": proxy.address, "use_proxies": True},
+        "etcd3": {"host": proxy.address, "use_proxies": True, **login},
         "restapi": {"listen": node.api, "connect_address": node.api},
         "bootstrap": {"dcs": {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}},
         "watchdog": {"mode": "off"},

@@ -1,6 +1,8 @@
 """Runs this folder's tests in private network, mount and process namespaces:
 
-    python -m tests.apps.run [PYTEST_FLAG]...
+    [AUTH=on] python -m tests.apps.run [PYTEST_FLAG]...
+
+AUTH=on enables etcd's users.
 
 The firewall rules cannot affect the machine, and no process outlives the run.
 """
@@ -14,6 +16,7 @@ import pytest
 from tests.chaos import apart
 
 COMMAND = ("-m", "tests.apps.run", "--isolated")
+AUTH = os.environ.get("AUTH", "off")
 
 
 def isolated():
@@ -22,6 +25,9 @@ def isolated():
 
 
 def main():
+    if AUTH not in ("on", "off"):
+        print(f"test-apps: AUTH={AUTH}: use on or off", file=sys.stderr)
+        sys.exit(2)
     if isolated():
         os.environ["CI"] = "true"  # a missing server fails the tests instead of skipping them
         # The tests share a cluster, so the results after a failure would mean nothing.

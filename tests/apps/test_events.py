@@ -7,6 +7,7 @@ import pytest
 from tests.apps.apiserver import CONFIG_MAPS
 from tests.apps.database import until
 from tests.apps.kubernetes import PREFIX
+from tests.end_to_end.credentials import user_flag
 from tests.end_to_end.reseeds import stopped
 
 
@@ -77,7 +78,8 @@ def test_one_deleted_object_is_restored(etcd, kubernetes, check_undisturbed):
     server.request("PUT", f"{CONFIG_MAPS}/app-2", changed)
     neighbour = server.get(f"{CONFIG_MAPS}/app-2")
 
-    etcd.ctl("restore", f"-key={PREFIX}app", f"-at={revision}", *etcd.tls.client_flags)
+    login = [user_flag(etcd.folder)] if etcd.user else []
+    etcd.ctl("restore", f"-key={PREFIX}app", f"-at={revision}", *etcd.tls.client_flags, *login)
 
     restored = server.get(f"{CONFIG_MAPS}/app")
     assert restored["metadata"].pop("resourceVersion") != deleted["metadata"].pop("resourceVersion")
@@ -129,6 +131,8 @@ def test_restore_over_the_running_cluster(etcd, kubernetes, database):
     before = database.state()
     database.writes.report()  # leave out the switchover
 
+    preview = etcd.ctl("restore", backup, "-over-living", "-without-leased", "-dry-run")
+    assert "two holders for up to" in preview
     decided = replica.will_log("Cluster ID changed.*(following|promoted self)")
     with stopped(primary.proxy.daemon.process.pid):
         etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
