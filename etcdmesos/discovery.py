@@ -24,7 +24,7 @@ from collections.abc import Generator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
-from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, Wanted
+from etcdmesos.adapters.locator.cluster_finder import ClusterFinder
 from etcdmesos.adapters.mesos.http import CREDENTIAL_FLAGS, Credentials
 from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
@@ -32,6 +32,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.choice import Cluster, NotFound, Voter
+from etcdmesos.locator.finder import Wanted
 
 if TYPE_CHECKING:
     # Not `etcd3` itself, which type checkers would take for private to this module.

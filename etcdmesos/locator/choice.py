@@ -8,11 +8,10 @@ them are voters, and only the scheduler knows which cluster is current.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Self
+from typing import Self
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import (
     ListedMember,
@@ -21,8 +20,6 @@ from etcdmesos.etcd.members import (
     network_urls,
     remote_client_url,
 )
-from etcdmesos.mesos.master_state import ListedFramework
-from etcdmesos.mesos.tasks import TaskState
 
 
 @frozen(kw_only=True)
@@ -218,134 +215,3 @@ def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], want
     if answers.failures:
         return f"no member can reach a quorum: {'; '.join(sorted(set(answers.failures)))}"
     return "it has no running member yet"
-
-
-# What the Mesos master and the scheduler report
-
-SEEDING_PHASES = ("reseeding", "restoring")
-"""Clients must not use the members in these phases of `statecharts/cluster.yaml`."""
-
-
-@frozen(kw_only=True)
-class Hints:
-    """The addresses at which to ask about a cluster, according to the Mesos master."""
-
-    client_urls: tuple[str, ...] = ()
-    """The URLs of the running members, which may be learners or belong to a former cluster."""
-    admin_urls: tuple[str, ...] = ()
-    """The URLs at which the cluster's scheduler may be listening."""
-
-
-@frozen(kw_only=True)
-class Advice:
-    """The IDs of the members that new clients should avoid, according to the scheduler."""
-
-    not_serving: frozenset[str] = frozenset()
-    leaving: frozenset[str] = frozenset()
-
-
-@frozen(kw_only=True)
-class Announcement:
-    """What the active scheduler reports about its cluster."""
-
-    cluster_id: str
-    """The ID is "" while there is no cluster that clients may use."""
-    client_urls: tuple[str, ...] = ()
-    """The client URLs of all members."""
-    client_url_by_id: Mapping[str, str] = {}
-    """The client URLs by etcd's member ID, for the members whose ID is known."""
-    corrupt: frozenset[str] = frozenset()
-    """The ids of members that clients must not use."""
-    voters: tuple[Voter, ...] = ()
-    """The voters, for a proxy that cannot ask the members itself."""
-    advice: Advice = Advice()
-    reseeding: bool = False
-    """Whether a reseed or restore is in progress.  The members are then being stopped, or one of
-    them runs as a seed that may still be abandoned."""
-    why: str = ""
-    """The scheduler's description of what it is waiting for."""
-
-
-def current_frameworks(frameworks: Iterable[ListedFramework]) -> tuple[ListedFramework, ...]:
-    """Return the active frameworks, or all frameworks if none is active.
-
-    A cluster keeps serving while its scheduler is down, and its framework is then inactive.
-    """
-    listed = tuple(frameworks)
-    return tuple(framework for framework in listed if framework.active) or listed
-
-
-def hints_from_frameworks(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
-    """Return the admin URLs of the `frameworks`, and the client URLs of their running tasks."""
-    client_urls: list[str] = []
-    admin_urls: list[str] = []
-    for framework in frameworks:
-        if framework.webui_url.startswith(("http://", "https://")):
-            admin_urls.append(framework.webui_url)
-        for task in framework.tasks:
-            labels = Labels.parse(task.labels, cluster_name, framework.id)
-            if labels is not None and task.state is TaskState.RUNNING:
-                client_urls.append(labels.advertised_url)
-    return Hints(client_urls=tuple(client_urls), admin_urls=tuple(admin_urls))
-
-
-def parse_announcement(stats: Any, cluster_name: str) -> Announcement | None:
-    """Parse the body of a scheduler's /stats, or return None if that scheduler is a standby.
-
-    /stats gives the members, the cluster ID and the scheduler's role as of the same moment.  A
-    standby is ignored, because it knows the stored record at best.  Raises ValueError if the body
-    is from another cluster's scheduler, or not from a scheduler.
-    """
-    try:
-        if stats["cluster_name"] != cluster_name:
-            raise ValueError(f"is the scheduler of cluster {stats['cluster_name']!r:.100}")
-        members_by_id = {
-            str(member["id"]): member for member in stats["members"] if member.get("id")
-        }
-        announcement = Announcement(
-            cluster_id=str(stats["cluster_id"]),
-            client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
-            client_url_by_id={
-                str(member["id"]): str(member["clientURL"])
-                for member in stats["members"]
-                if member.get("id") and member["clientURL"]
-            },
-            corrupt=frozenset(
-                str(member["id"]) for member in stats["members"] if member.get("corrupt")
-            ),
-            voters=_parse_voters(members_by_id),
-            advice=_parse_advice(members_by_id),
-            reseeding=stats["phase"] in SEEDING_PHASES,
-            why=str(stats["why"]),
-        )
-        return announcement if stats["role"] == "leader" else None
-    except (KeyError, TypeError, AttributeError) as error:
-        raise ValueError(f"is not an etcd-mesos scheduler: {error!r:.100}") from error
-
-
-def _parse_voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
-    """Return the voters that have a client URL, from the members of /stats by ID."""
-    return tuple(
-        Voter(
-            id=member_id,
-            name=str(member["name"]),
-            peer_urls=(str(member["peerURL"]),),
-            client_urls=(str(member["clientURL"]),),
-        )
-        for member_id, member in sorted(members.items())
-        if member.get("role") == "voter" and member["clientURL"]
-    )
-
-
-def _parse_advice(members: Mapping[str, Any]) -> Advice:
-    """Return which members clients should avoid, from the members of /stats by ID."""
-    return Advice(
-        not_serving=frozenset(
-            member_id for member_id, member in members.items() if member.get("serving") is False
-        ),
-        leaving=frozenset(
-            member_id
-            for member_id, member in members.items()
-            if member.get("leaving") or member.get("step") == "removing"
-        ),
-    )

@@ -37,6 +37,7 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
         advice=event.advice,
+        scheduler_failure=event.scheduler_failure,
         found_at=context.now,
         lookup_failure="",
         earlier_lookup_failures=frozenset(),
@@ -94,7 +95,9 @@ def handle_cluster_not_found(
     if isinstance(event, CommandFailed):
         return context.update(lookup_failure=event.reason)
     usable_cluster = None if event.outdated else model.cluster
-    return _with_cluster(context, usable_cluster).update(lookup_failure=event.why)
+    return _with_cluster(context, usable_cluster).update(
+        lookup_failure=event.why, scheduler_failure=event.scheduler_failure
+    )
 
 
 def handle_front_failure(

@@ -10,7 +10,8 @@ import enum
 from attrs import field, frozen
 
 from etcdmesos.etcd.errors import is_access_denied
-from etcdmesos.locator.choice import Advice, Cluster
+from etcdmesos.locator.announcement import Advice
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy.routing import Checks, Condition, Endpoint, Routes
 from etcdmesos.statemachine.context import Stateful, StepContext
 from etcdmesos.statemachine.step import Command, Event
@@ -198,6 +199,8 @@ class Model(Stateful):
     earlier_lookup_failures: frozenset[str] = frozenset()
     """The other failures since the cluster was last found, so that each is logged only once."""
     advice: Advice = field(factory=Advice)
+    scheduler_failure: str = ""
+    """Why the lookup did not reach the active scheduler, or "" if it did."""
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""
     routes: Routes = field(factory=Routes)
@@ -281,6 +284,8 @@ class ClusterFound(Event):
     ends = FindCluster
     cluster: Cluster
     advice: Advice = field(factory=Advice)
+    scheduler_failure: str = ""
+    """Why the lookup did not reach the active scheduler, or "" if it did."""
 
 
 @frozen(kw_only=True)
@@ -291,6 +296,8 @@ class ClusterNotFound(Event):
     why: str
     outdated: bool
     """Whether the last cluster that was found must not be used, at least for now."""
+    scheduler_failure: str = ""
+    """Why the lookup did not reach the active scheduler, or "" if it did."""
 
 
 @frozen(kw_only=True)

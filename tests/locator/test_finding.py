@@ -9,17 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.etcd.members import MemberList
+from etcdmesos.locator.announcement import SEEDING_PHASES, Announcement, parse_announcement
 from etcdmesos.locator.choice import (
-    SEEDING_PHASES,
-    Announcement,
     Cluster,
     MemberResponses,
     NotFound,
     choose_cluster,
-    current_frameworks,
-    hints_from_frameworks,
-    parse_announcement,
 )
+from etcdmesos.locator.hints import hints_from_frameworks
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.definition import read
 from tests.locator.make import (
@@ -105,12 +102,14 @@ def test_a_link_that_is_no_address_is_no_scheduler() -> None:
     assert hints_from_frameworks([framework(webui_url="")], "c").admin_urls == ()
 
 
-def test_an_inactive_framework_counts_only_while_none_is_active() -> None:
+def test_an_inactive_framework_counts_only_while_no_active_one_has_members() -> None:
     """A scheduler that is away does not hide its cluster; one that lost its record does not
     confuse it with the new one."""
-    active, away = framework(), framework(id="fw-0", active=False)
-    assert current_frameworks([away, active]) == (active,)
-    assert current_frameworks([away]) == (away,)
+    away = framework(task(1, host="old", token="c-fw-0-1"), id="fw-0", active=False)
+    active = framework(task(1, host="new"))
+    assert hints_from_frameworks([away, active], "c").client_urls == ("http://new:31001",)
+    assert hints_from_frameworks([away], "c").client_urls == ("http://old:31001",)
+    assert hints_from_frameworks([away, framework()], "c").client_urls == ("http://old:31001",)
 
 
 # What the scheduler tells

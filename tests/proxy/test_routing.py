@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.locator.choice import Advice
+from etcdmesos.locator.announcement import Advice
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.routing import Condition

@@ -34,6 +34,15 @@ def readiness_blocker(model: Model) -> Reason | None:
     return blocker or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
 
 
+def knows_cluster(model: Model) -> bool:
+    """Return whether clients can rely on the record to name the current cluster.
+
+    An empty record proves nothing, because it may have been lost while the cluster serves.
+    """
+    has_record = model.store.loaded and not model.store.rebuilding and not is_new(model.record)
+    return has_record and not newer_than_record(model)
+
+
 def _standby_reason(leadership: Leadership) -> Reason:
     """Explain why this scheduler is not the active one."""
     has_led_before = bool(leadership.epoch)

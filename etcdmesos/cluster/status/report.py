@@ -13,6 +13,7 @@ from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.queries.quota import quota_of
+from etcdmesos.cluster.queries.readiness import knows_cluster
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import join_reasons
@@ -64,6 +65,8 @@ def stats(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[s
         "generation": record.generation,
         "epoch": record.epoch,
         "framework_id": record.framework_id,
+        "framework_name": model.settings.framework_name,
+        "knows_cluster": knows_cluster(model),
         "master": model.mesos.master,
         "leader": _leader_name(record.members, state),
         "failure_tolerance": max(0, len(state.agreeing) - quorum(state.voters)),

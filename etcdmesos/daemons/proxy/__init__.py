@@ -6,7 +6,7 @@ import time
 from contextlib import ExitStack, closing
 
 from etcdmesos.adapters.certificates.identity import last_usable
-from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, FinderPort, Wanted
+from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, FinderPort
 from etcdmesos.adapters.processes.front import LOG_FILE
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.config.master import MasterAccess
@@ -15,6 +15,7 @@ from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.proxy import fronts
 from etcdmesos.daemons.proxy.step_log import log, log_step
+from etcdmesos.locator.finder import Wanted
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import Model, Settings, StopAsked
 from etcdmesos.statemachine.ports import NoRecord, Post

@@ -53,6 +53,17 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
     if isinstance(event, MemberChecked):
         _log_check(event, before, model)
     _log_routes(before.routes, model.routes)
+    _log_scheduler(before.scheduler_failure, model.scheduler_failure)
+
+
+def _log_scheduler(old_failure: str, new_failure: str) -> None:
+    if new_failure and not old_failure:
+        log.warning(
+            "cannot reach the scheduler: clients may wait longer after a reseed or restore",
+            extra={"why": new_failure, "remedy": "open its admin port, or set -admin-urls"},
+        )
+    elif old_failure and not new_failure:
+        log.info("reached the scheduler")
 
 
 def _log_check(event: MemberChecked, before: Model, model: Model) -> None:

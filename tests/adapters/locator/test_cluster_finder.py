@@ -10,14 +10,13 @@ import pytest
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.locator.cluster_finder import (
     ClusterFinder,
-    NoWord,
-    Wanted,
     admin_address,
-    ask_scheduler,
 )
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.errors import BadUsage
-from etcdmesos.locator.choice import Advice, NotFound
+from etcdmesos.locator.announcement import Advice
+from etcdmesos.locator.choice import NotFound
+from etcdmesos.locator.finder import Wanted
 from tests.adapters.locator.servers import (
     OLD_STATE,
     STATE,
@@ -311,8 +310,9 @@ def test_what_is_no_admin_url(url: str) -> None:
     """Refused by name, wherever it comes from."""
     with pytest.raises(BadUsage):
         admin_address(url)
-    with pytest.raises(NoWord):
-        ask_scheduler(url, "c")
+    wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=(url,))
+    with pytest.raises(NotFound, match="its scheduler: "):
+        ClusterFinder(wanted, FixedMaster(f"127.0.0.1:{free_port()}")).find()
 
 
 def test_the_admin_port_has_a_default() -> None:
@@ -327,8 +327,10 @@ def test_the_admin_port_has_a_default() -> None:
 def test_what_is_no_word(servers: list[Server], body: Any) -> None:
     """Of another cluster, of a standby, of something else."""
     servers.append(Server({"/stats": body}))
-    with pytest.raises(NoWord):
-        ask_scheduler(f"http://{servers[-1].address}", "c")
+    search = finder(master(servers), servers[0])
+    with pytest.raises(NotFound):
+        search.find()
+    assert str(servers[0].address) in search.scheduler_failure
 
 
 def test_certificates_that_are_being_renewed_are_read_again_next_time() -> None:

@@ -1,0 +1,313 @@
+"""Looks up a cluster repeatedly, and remembers which one is current.
+
+The cluster's own scheduler decides.  If it is unreachable or does not know its cluster, the finder
+keeps the last cluster until the master's state shows a successor.  Every proxy runs a finder, so
+the master is read only in that case, and at growing intervals.
+
+All requests go through `Sources`, which lets the simulation run the same code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import attrgetter
+from typing import Any, Protocol
+
+from attrs import evolve, frozen
+
+from etcdmesos.errors import Unavailable
+from etcdmesos.etcd.members import MemberList
+from etcdmesos.locator.announcement import Advice, Announcement, parse_announcement
+from etcdmesos.locator.choice import (
+    Cluster,
+    MemberResponses,
+    NotFound,
+    choose_cluster,
+    merge_partial_lists,
+)
+from etcdmesos.locator.hints import Hints, current_cluster_id, hints_from_frameworks
+from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.mesos.master_state import ListedFramework
+
+NEEDS_SCHEDULER = "the members require TLS, so a proxy without -cert-file needs a running scheduler"
+FIRST_MASTER_INTERVAL = 1.0
+"""Seconds between the first two reads of the master.  The interval then doubles."""
+MAX_MASTER_INTERVAL = 30.0
+MAX_MASTER_INTERVAL_WITHOUT_CLUSTER = 10.0
+
+
+@frozen(kw_only=True)
+class Wanted:
+    """The cluster to look for."""
+
+    cluster_name: str
+    framework_name: str
+    admin_urls: tuple[str, ...] = ()
+    """The schedulers' URLs from the user, in addition to those that the master lists."""
+
+
+class Sources(Protocol):
+    """The requests of a lookup.  Each raises Unavailable if it fails."""
+
+    def scheduler_stats(self, url: str) -> Any:
+        """Return the parsed body of GET /stats."""
+
+    def frameworks(self, name: str) -> Sequence[ListedFramework]:
+        """Return the master's frameworks of this name, with their tasks."""
+
+    def member_list(self, url: str) -> MemberList:
+        """Return the member list, as confirmed by a quorum."""
+
+    def master_address(self) -> str:
+        """Return the leading master's address, for messages."""
+
+
+class Finder:
+    """Looks for one cluster.  Use it from one thread."""
+
+    def __init__(
+        self,
+        wanted: Wanted,
+        sources: Sources,
+        *,
+        clock: Callable[[], float],
+        server_name: str = "",
+        tls_passthrough: bool = False,
+    ) -> None:
+        """`server_name` is the host name in the members' certificates.
+
+        With `tls_passthrough`, only the clients have certificates.  If the members require TLS,
+        the member list then comes from the scheduler.
+        """
+        self.advice = Advice()
+        """The scheduler's advice in the last lookup.  It is empty if there was no announcement."""
+        self.scheduler_failure = ""
+        """Why the last lookup did not reach the cluster's active scheduler, or "" if it did."""
+        self._wanted = wanted
+        self._sources = sources
+        self._clock = clock
+        self._server_name = server_name
+        self._tls_passthrough = tls_passthrough
+
+        self._current = Announcement(cluster_id="")
+        """The current cluster, as last announced or inferred."""
+        self._found: Cluster | None = None
+        self._last_member_url = ""
+        self._scheduler_errors: dict[str, str] = {}
+
+        self._hints = Hints()
+        self._why_no_members = ""
+        self._master_interval = 0.0
+        self._read_master_at = 0.0
+        self._responding_ids: frozenset[str] = frozenset()
+        """The IDs of the clusters that responded to the last lookup."""
+        self._responding_since = 0.0
+
+    def find(self) -> Cluster:
+        """Return the current cluster.  Raises NotFound."""
+        self._scheduler_errors = {}
+        hints_are_fresh = False
+        announcement = self._ask_schedulers(hints_are_fresh)
+        if announcement is not None and self._believes(announcement):
+            self._master_interval = 0.0
+        elif self._clock() >= self._read_master_at and self._read_master():
+            hints_are_fresh = True
+            announcement = self._ask_schedulers(hints_are_fresh)
+        errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
+        self.scheduler_failure = "" if announcement else errors
+
+        if announcement is not None and self._believes(announcement):
+            self.advice = announcement.advice
+            cluster = self._announced_cluster(announcement)
+        else:
+            self.advice = Advice()
+            if announcement is not None and self._found is None:
+                self._current = Announcement(cluster_id="")  # it came from the doubtful record
+            cluster = self._unannounced_cluster(hints_are_fresh)
+        cluster = cluster.reached_at(self._current.client_url_by_id).without(self._current.corrupt)
+        self._found = evolve(cluster, server_name=self._server_name)
+        return self._found
+
+    # With a scheduler
+
+    def _ask_schedulers(self, hints_are_fresh: bool) -> Announcement | None:
+        """Return the announcement of the cluster's active scheduler, or None if there is none."""
+        doubtful = None
+        urls = list(dict.fromkeys((*self._wanted.admin_urls, *self._hints.admin_urls)))
+        for url in urls:
+            try:
+                stats = self._sources.scheduler_stats(url)
+                announcement = parse_announcement(stats, self._wanted.cluster_name)
+                if announcement is not None:
+                    self._check_framework(announcement, hints_are_fresh)
+            except Unavailable as error:
+                self._scheduler_errors[url] = str(error)
+                continue
+            except ValueError as error:
+                self._scheduler_errors[url] = f"the server at {url!r:.200} {error}"
+                continue
+            if announcement is None:
+                self._scheduler_errors[url] = f"{url} is a standby"
+                # Follow the standby's pointer, because the next read of the master may be far off.
+                leader = leader_admin_address(stats.get("holder"))
+                leader_url = f"{'https' if url.startswith('https:') else 'http'}://{leader}"
+                if leader and leader_url not in urls:
+                    urls.append(leader_url)
+            elif self._believes(announcement):
+                return announcement
+            else:
+                self._scheduler_errors[url] = announcement.why
+                doubtful = announcement
+        return doubtful
+
+    def _check_framework(self, announcement: Announcement, hints_are_fresh: bool) -> None:
+        """Raise ValueError if the announcement is from another framework's scheduler.
+
+        Restarted schedulers can swap addresses.  The name alone does not identify a framework,
+        because older schedulers do not report it, and another Mesos may have the same one.
+        """
+        wanted = self._wanted
+        name = announcement.framework_name
+        framework_id = announcement.generation.framework_id
+        own_ids = {*self._hints.framework_ids, self._current.generation.framework_id} - {""}
+        has_default_name = wanted.framework_name == f"etcd-{wanted.cluster_name}"
+        if name and has_default_name and hints_are_fresh and not own_ids:
+            # No framework has the default name, so -admin-urls alone selects the framework.
+            self._wanted = evolve(wanted, framework_name=name)
+        elif name and name != wanted.framework_name:
+            raise ValueError(f"is the scheduler of framework {name!r:.100}")
+        elif framework_id and own_ids and framework_id not in own_ids:
+            raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
+
+    def _believes(self, announcement: Announcement) -> bool:
+        """Return whether the scheduler can be trusted to know which cluster is current.
+
+        A scheduler whose record was rolled back announces a former cluster until it notices.  That
+        cluster counts again only when the scheduler has checked its record and seen it serve.
+        """
+        current = self._current
+        is_former = (
+            announcement.generation.precedes(current.generation)
+            and announcement.cluster_id != current.cluster_id
+        )
+        return announcement.knows_cluster and (announcement.confirmed or not is_former)
+
+    def _announced_cluster(self, announcement: Announcement) -> Cluster:
+        """Return the cluster that the scheduler announces.  Raises NotFound."""
+        why = announcement.why
+        self._responding_since = self._clock()
+        if not announcement.cluster_id:
+            raise NotFound(f"the scheduler has no cluster to announce yet: {why}")
+        self._current = announcement
+        if announcement.reseeding:
+            raise NotFound(
+                f"the scheduler is replacing the cluster with a new one: {why}", outdated=True
+            )
+        if self._lacks_certificate(announcement.client_urls) and announcement.voters:
+            return Cluster(cluster_id=announcement.cluster_id, voters=announcement.voters)
+        return self._choose(*self._ask_members(announcement.client_urls, announcement.cluster_id))
+
+    # Without a scheduler
+
+    def _read_master(self) -> bool:
+        """Update the hints, and return whether that succeeded."""
+        name = self._wanted.framework_name
+        try:
+            frameworks = self._sources.frameworks(name)
+        except Unavailable as error:
+            self._why_no_members = str(error)
+            return False
+        finally:
+            has_cluster = self._current.cluster_id in self._responding_ids
+            longest = MAX_MASTER_INTERVAL if has_cluster else MAX_MASTER_INTERVAL_WITHOUT_CLUSTER
+            self._master_interval = min(2 * self._master_interval or FIRST_MASTER_INTERVAL, longest)
+            self._read_master_at = self._clock() + self._master_interval
+        self._hints = hints_from_frameworks(frameworks, self._wanted.cluster_name)
+        master = self._sources.master_address()
+        self._why_no_members = (
+            f"framework {name} at the Mesos master {master} has no running member yet"
+            if frameworks
+            else f"the Mesos master {master} has no framework {name}"
+        )
+        return True
+
+    def _unannounced_cluster(self, hints_are_fresh: bool) -> Cluster:
+        """Return the current cluster according to the master and the members.  Raises NotFound."""
+        urls = (*(self._found.client_urls if self._found else ()), *self._hints.client_urls)
+        if not urls or self._lacks_certificate(urls):
+            errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
+            raise NotFound("; ".join((NEEDS_SCHEDULER if urls else self._why_no_members, *errors)))
+        # Old hints never select a cluster, because another framework may have their ports by now.
+        if hints_are_fresh:
+            lists, failures = self._ask_members(urls, stop_at_id="")
+            self._infer_current_cluster(lists)
+        else:
+            lists, failures = self._ask_members(urls, stop_at_id=self._current.cluster_id)
+        cluster = self._choose(lists, failures)
+        if not self._current.cluster_id:
+            raise NotFound(f"the Mesos master has not confirmed cluster {cluster.cluster_id} yet")
+        return cluster
+
+    def _infer_current_cluster(self, lists: Mapping[str, MemberList]) -> None:
+        """Update the current cluster from fresh hints, and the member lists by URL."""
+        current = self._current
+        stable_seconds = self._clock() - self._responding_since
+        proven_id = current_cluster_id(self._hints, lists, current.generation, stable_seconds)
+        only_id = min(self._responding_ids) if len(self._responding_ids) == 1 else ""
+        cluster_id = proven_id or current.cluster_id or only_id
+        if cluster_id != current.cluster_id:
+            current = Announcement(cluster_id=cluster_id)
+        generations = [
+            task.generation
+            for task in self._hints.tasks
+            if task.client_url in lists and lists[task.client_url].cluster_id == cluster_id
+        ]
+        newest = max([*generations, current.generation], key=attrgetter("number"))
+        self._current = evolve(current, generation=newest)
+
+    # The members
+
+    def _lacks_certificate(self, urls: Sequence[str]) -> bool:
+        """Return whether all these members require a certificate that only the clients have."""
+        return self._tls_passthrough and all(url.startswith("https:") for url in urls)
+
+    def _ask_members(
+        self, urls: Iterable[str], stop_at_id: str
+    ) -> tuple[Mapping[str, MemberList], Mapping[str, str]]:
+        """Return the member lists and errors by URL, up to the first of cluster `stop_at_id`."""
+        lists: dict[str, MemberList] = {}
+        failures: dict[str, str] = {}
+        # Begin with the member that responded last, because each dead one costs a timeout.
+        for url in sorted(dict.fromkeys(urls), key=lambda url: url != self._last_member_url):
+            try:
+                lists[url] = self._sources.member_list(url)
+            except Unavailable as error:
+                failures[url] = f"{url}: {error}"
+                continue
+            if lists[url].cluster_id == stop_at_id:
+                self._last_member_url = url
+                if lists[url].whole:
+                    break
+        self._note_responding(frozenset(listing.cluster_id for listing in lists.values()))
+        return lists, failures
+
+    def _note_responding(self, cluster_ids: frozenset[str]) -> None:
+        """Store which clusters respond.  Read the master soon if ours may have been replaced."""
+        if cluster_ids == self._responding_ids:
+            return
+        self._responding_ids = cluster_ids
+        self._responding_since = self._clock()
+        if self._current.cluster_id not in cluster_ids:
+            self._master_interval = 0.0
+            self._read_master_at = min(self._read_master_at, self._clock() + FIRST_MASTER_INTERVAL)
+
+    def _choose(self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]) -> Cluster:
+        """Return the current cluster from the members' responses.  Raises NotFound."""
+        lists: Sequence[MemberList] = tuple(by_url.values())
+        if not all(listing.whole for listing in lists):
+            lists = merge_partial_lists(lists, self._found, failures)
+        return choose_cluster(
+            MemberResponses(lists=lists, failures=tuple(failures.values())),
+            current_id=self._current.cluster_id,
+            last_found_id=self._found.cluster_id if self._found else "",
+        )

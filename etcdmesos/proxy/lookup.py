@@ -1,0 +1,20 @@
+"""Turns a lookup of the cluster into an event, for the real proxy and the simulated one."""
+
+from __future__ import annotations
+
+from etcdmesos.locator.choice import NotFound
+from etcdmesos.locator.finder import Finder
+from etcdmesos.proxy.model import ClusterFound, ClusterNotFound
+
+
+def look_up(finder: Finder) -> ClusterFound | ClusterNotFound:
+    """Carry out the command FindCluster."""
+    try:
+        cluster = finder.find()
+    except NotFound as error:
+        return ClusterNotFound(
+            why=str(error), outdated=error.outdated, scheduler_failure=finder.scheduler_failure
+        )
+    return ClusterFound(
+        cluster=cluster, advice=finder.advice, scheduler_failure=finder.scheduler_failure
+    )
