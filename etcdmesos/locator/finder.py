@@ -2,13 +2,14 @@
 
 The cluster's own scheduler decides.  If it is unreachable or does not know its cluster, the finder
 keeps the last cluster until the master's state shows a successor.  Every proxy runs a finder, so
-the master is read only in that case, and at growing intervals.
+the master is read only at the start and in that case, and at growing intervals.
 
 All requests go through `Sources`, which lets the simulation run the same code.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, Protocol
@@ -98,7 +99,7 @@ class Finder:
         self._hints = Hints()
         self._why_no_members = ""
         self._master_interval = 0.0
-        self._read_master_at = 0.0
+        self._read_master_at = -math.inf
         self._responding_ids: frozenset[str] = frozenset()
         """The IDs of the clusters that responded to the last lookup."""
         self._responding_since = 0.0
@@ -106,7 +107,8 @@ class Finder:
     def find(self) -> Cluster:
         """Return the current cluster.  Raises NotFound."""
         self._scheduler_errors = {}
-        hints_are_fresh = False
+        # The first lookup learns the framework's ID, so that it can recognize the scheduler.
+        hints_are_fresh = self._read_master_at == -math.inf and self._read_master()
         announcement = self._ask_schedulers(hints_are_fresh)
         if announcement is not None and self._believes(announcement):
             self._master_interval = 0.0

@@ -77,12 +77,12 @@ def test_the_masters_smallest_answers_lead_to_the_cluster(
 
 
 def test_a_scheduler_spares_the_master(servers: list[Server], etcd: EtcdCluster) -> None:
-    """The master is asked nothing while a scheduler tells where the members are."""
+    """The master is read only once, for the framework's ID, while the scheduler responds."""
     there, word = master(servers, etcd), scheduler(servers, etcd)
     looking = finder(there, word)
     for _ in range(3):
         assert looking.find().client_urls == (url_of(etcd),)
-    assert there.asked == []
+    assert there.asked == [SUMMARY, TASKS]
     assert word.asked == 3 * ["/stats"]
 
 
@@ -117,7 +117,7 @@ def test_a_standby_is_no_word(servers: list[Server], etcd: EtcdCluster) -> None:
     standby, word = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
     there = master(servers)
     assert finder(there, standby, word).find().client_urls == (url_of(etcd),)
-    assert there.asked == []
+    assert there.asked == [SUMMARY, TASKS]
 
 
 def test_who_has_no_certificate_is_told_to_get_one(

@@ -1,0 +1,206 @@
+"""A finder stays with its own framework, and follows that framework's current cluster."""
+
+import pytest
+
+from etcdmesos.errors import Unavailable
+from etcdmesos.locator.choice import NotFound
+from etcdmesos.locator.finder import Finder, Wanted
+from etcdmesos.locator.hints import SEED_WAIT_SECONDS
+from etcdmesos.mesos.tasks import TaskState
+from tests.locator.make import ID, OTHER_ID, framework, listed, listing, stats, task
+
+ADMIN_URL = "http://10.0.0.9:23400"
+
+
+def url(number):
+    return f"http://10.0.0.{number}:31001"
+
+
+class Site:
+    """A master, schedulers and members.  At first, members 1 to 3 serve cluster ID."""
+
+    def __init__(self, admin_urls=(), framework_name="etcd-c"):
+        self.now = 0.0
+        self.responses = {}
+        self.tasks = {}
+        self.listed = {}
+        self.master_is_up = True
+        self.launch(1, 2, 3)
+        self.serve(ID, 1, 2, 3)
+        wanted = Wanted(cluster_name="c", framework_name=framework_name, admin_urls=admin_urls)
+        self.finder = Finder(wanted, self, clock=lambda: self.now)
+
+    def launch(self, *numbers, generation=1, state=TaskState.RUNNING):
+        token = f"c-{self.listed.get('id', 'fw-1')}-{generation}"
+        for n in numbers:
+            self.tasks[n] = task(
+                n, state, host=f"10.0.0.{n}", generation=str(generation), token=token
+            )
+
+    def serve(self, cluster_id, *numbers):
+        members = listing(*map(listed, numbers), cluster_id=cluster_id)
+        self.responses |= dict.fromkeys(map(url, numbers), members)
+
+    def stop(self, *numbers):
+        for number in numbers:
+            del self.responses[url(number)]
+
+    def announce(self, cluster_id, *numbers, at=ADMIN_URL, **changes):
+        fields = {"framework_name": "etcd-c", "framework_id": "fw-1", "generation": 1, **changes}
+        members = [{"clientURL": url(number)} for number in numbers]
+        self.responses[at] = stats(cluster_id=cluster_id, members=members, **fields)
+
+    def clusters_found(self, seconds=100):
+        """Look up once a second, and return the successive results.  None is a failure."""
+        results = []
+        for _ in range(int(seconds)):
+            self.now += 1
+            try:
+                result = self.finder.find().cluster_id
+            except NotFound:
+                result = None
+            if results[-1:] != [result]:
+                results.append(result)
+        return results
+
+    def member_list(self, url):
+        if url not in self.responses:
+            raise Unavailable("connection refused")
+        return self.responses[url]
+
+    scheduler_stats = member_list
+
+    def frameworks(self, name):
+        if not self.master_is_up:
+            raise Unavailable("connection refused")
+        own = framework(*self.tasks.values(), **self.listed)
+        return [own] if own.name == name else []
+
+    def master_address(self):
+        return "master:5050"
+
+
+@pytest.mark.parametrize("master_is_up", [True, False])
+@pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
+def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_up):
+    site = Site(admin_urls=(ADMIN_URL,))
+    site.announce(ID, 1, 2, 3)
+    assert site.clusters_found() == [ID]
+    site.master_is_up = master_is_up
+    site.serve(OTHER_ID, 7)
+    site.announce(OTHER_ID, 7, framework_name=name, framework_id="fw-2")
+    assert site.clusters_found() == [ID]
+    assert "is the scheduler of" in site.finder.scheduler_failure
+
+    site.master_is_up = True
+    site.listed["webui_url"] = "http://moved:23400"
+    site.announce(ID, 1, 2, 3, at="http://moved:23400")
+    assert site.clusters_found() == [ID]
+    assert site.finder.scheduler_failure == ""
+
+
+@pytest.mark.parametrize("admin_urls", [(), (ADMIN_URL,)])
+@pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
+def test_a_new_finder_ignores_another_framework_too(name, admin_urls):
+    site = Site(admin_urls)
+    site.serve(OTHER_ID, 7)
+    site.announce(OTHER_ID, 7, framework_name=name, framework_id="fw-2")
+    assert site.clusters_found() == [ID]
+
+
+def test_admin_urls_work_without_the_master():
+    site = Site((ADMIN_URL,))
+    site.master_is_up = False
+    site.announce(ID, 1, 2, 3)
+    assert site.clusters_found() == [ID]
+
+
+@pytest.mark.parametrize(("wanted", "result"), [("etcd-c", ID), ("production", None)])
+def test_admin_urls_select_the_framework_only_if_no_name_does(wanted, result):
+    site = Site((ADMIN_URL,), wanted)
+    site.listed["name"] = "custom"
+    site.announce(ID, 1, 2, 3, framework_name="custom")
+    assert site.clusters_found() == [result]
+
+
+def test_a_reinstalled_framework_is_followed():
+    site = Site()
+    site.announce(ID, 1, 2, 3, generation=5)
+    assert site.clusters_found() == [ID]
+    site.listed["id"] = "fw-2"
+    site.launch(1, 2, 3)
+    site.serve(OTHER_ID, 1, 2, 3)
+    site.announce(OTHER_ID, 1, 2, 3, framework_id="fw-2")
+    assert site.clusters_found() == [OTHER_ID]
+
+
+def test_a_scheduler_without_its_record_does_not_hide_the_cluster():
+    site = Site()
+    site.announce("", framework_id="", knows_cluster=False)
+    assert site.clusters_found() == [ID]
+    assert site.finder.scheduler_failure == ""
+
+
+def test_a_rolled_back_record_does_not_bring_back_the_former_cluster():
+    site = Site()
+    site.serve(OTHER_ID, 4)
+    site.announce(OTHER_ID, 4, generation=2)
+    assert site.clusters_found() == [OTHER_ID]
+    site.announce(ID, 1, 2, 3, phase="recovering", healthy=1)
+    assert site.clusters_found() == [OTHER_ID]
+
+
+def test_a_new_finder_forgets_an_announcement_that_the_scheduler_doubts():
+    site = Site()
+    site.announce(OTHER_ID, 7)
+    assert site.clusters_found() == [None]
+    site.announce(OTHER_ID, 7, knows_cluster=False)
+    assert site.clusters_found() == [ID]
+
+
+def test_without_the_scheduler_a_seed_is_followed_once_it_has_grown():
+    site = Site()
+    assert site.clusters_found() == [ID]
+    assert "connection refused" in site.finder.scheduler_failure
+    site.stop(2, 3)
+    site.serve(OTHER_ID, 1)
+    assert site.clusters_found() == [None]
+    site.launch(4, generation=2)
+    site.serve(OTHER_ID, 1, 4)
+    assert site.clusters_found(11)[-1] == OTHER_ID
+
+    # The former members form a quorum again, while the new cluster is down.
+    site.stop(1, 4)
+    del site.tasks[4]
+    site.serve(ID, 2, 3)
+    assert site.clusters_found() == [None]
+
+
+def test_a_newer_generation_is_preferred_to_a_former_cluster_that_serves():
+    site = Site()
+    assert site.clusters_found() == [ID]
+    site.launch(4, 5, generation=2)
+    site.serve(OTHER_ID, 4, 5)
+    assert site.clusters_found() == [ID, OTHER_ID]
+
+
+@pytest.mark.parametrize(("connected", "result"), [(True, OTHER_ID), (False, None)])
+def test_a_single_member_is_followed_when_the_scheduler_had_time_to_verify_it(connected, result):
+    site = Site()
+    assert site.clusters_found() == [ID]
+    site.stop(2, 3)
+    site.launch(2, 3, state=TaskState.KILLED)
+    site.serve(OTHER_ID, 1)
+    site.listed["active"] = connected
+    assert site.clusters_found(SEED_WAIT_SECONDS) == [None]
+    assert site.clusters_found(11)[-1] == result
+
+
+@pytest.mark.parametrize("master_is_up", [True, False])
+def test_another_cluster_on_the_members_former_ports_is_not_followed(master_is_up):
+    site = Site()
+    assert site.clusters_found() == [ID]
+    site.master_is_up = master_is_up
+    site.tasks.clear()
+    site.serve(OTHER_ID, 1, 2, 3)
+    assert site.clusters_found() == [None]
