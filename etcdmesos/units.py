@@ -107,8 +107,8 @@ def _parse_quantity(text: str, units: Mapping[str, float], bare: str) -> float |
     Return the value in seconds or bytes, or None if `text` is invalid or the value is not finite.
     """
     try:
-        # `float` also accepts the digits of other scripts.  NaN makes such text invalid below.
-        value = float(text) * units[bare] if text.isascii() else math.nan
+        # Given a string instead of bytes, `float` would also accept the digits of other scripts.
+        value = float(text.encode()) * units[bare]
     except ValueError:
         parts = _NUMBER_WITH_UNIT.findall(text)
         units_known = all(name.lower() in units for _, name in parts)

@@ -18,6 +18,7 @@ from etcdmesos import units
         (" 1h 30m ", 5400.0),
         ("1.5mins", 90.0),
         ("500ms", 0.5),
+        ("5µs", 5e-6),
         ("7 Days", 604800.0),
         ("1H", 3600.0),
     ],
@@ -34,7 +35,7 @@ def test_a_number_alone_is_in_the_units_of_its_flag() -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", "h", "5M", "1M30s", "1h30", "5 fortnights", "nan", "٣", "1,5h"]
+    "text", ["", "h", "5M", "1M30s", "1h30", "5 fortnights", "nan", "٣", "٣s", "1,5h"]
 )
 def test_what_is_no_time(text: str) -> None:
     """A capital M might be months; nothing is guessed."""
