@@ -95,7 +95,7 @@ def serve_webhdfs(folder: Path, told: Connection) -> None:
     """Run the tests' NameNode and DataNode; tells their port."""
     from tests.adapters.backups.peers import FileServer, WebHdfsHandler
 
-    server = FileServer(folder, WebHdfsHandler)
+    server = FileServer(folder, WebHdfsHandler, certificate=None)
     told.send(server.server_address[1])
     server.serve_forever()
 

@@ -52,9 +52,19 @@ LONG = {
     "name", [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SHORTEST]
 )
 def test_a_benchmark_prints_its_figures(name):
+    assert_prints_figures(name)
+
+
+@pytest.mark.long
+def test_the_backup_benchmark_runs_with_webhdfs(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    assert_prints_figures("backup", "-webhdfs")
+
+
+def assert_prints_figures(name, *flags):
     etcd = str(binary(VERSIONS[-1]))
     given = [etcd if argument == "ETCD" else argument for argument in SHORTEST[name]]
-    command = [sys.executable, str(BENCH / f"{name}.py"), *given]
+    command = [sys.executable, str(BENCH / f"{name}.py"), *flags, *given]
     done = subprocess.run(command, capture_output=True, text=True, timeout=2 * LIMIT)
     assert done.returncode == 0, done.stderr
     assert any(word[0].isdigit() for line in done.stdout.splitlines()[1:] for word in line.split())
