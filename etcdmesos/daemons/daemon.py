@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections import deque
 from concurrent.futures import FIRST_COMPLETED, Future, wait
@@ -11,7 +13,7 @@ from signal import SIGTERM
 from typing import Any, Self
 
 from etcdmesos.errors import BadUsage, DaemonFailed
-from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.runtime import LONGEST_WAIT, Runtime
 from etcdmesos.statemachine.step import Event, Exit
 
 
@@ -63,7 +65,11 @@ class Daemon(ABC):
 
         Raises TimeoutError if it still runs after `timeout` seconds.
         """
-        return self._outcome.result(timeout)
+        deadline = math.inf if timeout is None else time.monotonic() + timeout
+        # Wake up regularly, so that a pending signal handler can run.
+        while not self._outcome.done() and (remaining := deadline - time.monotonic()) > 0:
+            wait([self._outcome], min(remaining, LONGEST_WAIT))
+        return self._outcome.result(timeout=0)
 
     def __enter__(self) -> Self:
         """Start on a new thread, and wait until the ports are open.  Raises as `run` does."""

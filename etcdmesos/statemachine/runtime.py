@@ -7,6 +7,7 @@ this thread, in the order in which the events arrived.  The rules are in `loop.p
 from __future__ import annotations
 
 import logging
+import math
 import queue
 import time
 from collections.abc import Callable
@@ -43,8 +44,9 @@ A = TypeVar("A")
 
 log = logging.getLogger(__name__)
 
-LONGEST_WAIT = 3600.0
-"""The longest single wait in seconds, because system timers do not accept infinity."""
+LONGEST_WAIT = 1.0
+"""The longest single wait in seconds.  Python runs signal handlers only on the main thread, and
+does not wake that thread if the kernel delivers the signal to another one."""
 
 _UNIX_OFFSET = time.time() - time.monotonic()  # noqa: TID251 - other processes read our timestamps
 
@@ -228,13 +230,10 @@ class Runtime(BaseRuntime[M, R]):
         """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
         if self._loop.urgent:
             return self._loop.urgent.popleft()
-        wake_at = self._loop.wake_at
-        if wake_at is None:
-            return self._events.get()
+        wake_at = math.inf if self._loop.wake_at is None else self._loop.wake_at
         while True:
             remaining = max(0.0, wake_at - self._clock())
             try:
-                # System timers do not accept an infinite wait, so a long one is split into parts.
                 return self._events.get(timeout=min(remaining, LONGEST_WAIT))
             except queue.Empty:
                 if remaining <= LONGEST_WAIT:
