@@ -20,7 +20,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.backups.targets.refusals import may_pass, said, what_to_set
 from etcdmesos.adapters.certificates.identity import IdentityProvider
@@ -297,6 +297,8 @@ class _Source:
 NEWS_SECONDS = 5.0
 """How often it is told how far it has come."""
 CLOSE_SECONDS = 3.0
+CATCH_UP_SECONDS = 10.0
+"""How long a member may take to catch up.  The scheduler tolerates 30 s without a report."""
 
 
 class BackupUpload(Port):
@@ -354,9 +356,15 @@ class BackupUpload(Port):
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
             return self._send_kept(command, command.kept, limits, stop)
-        health = Gateway(command.client_url, limits.idle, tls_identity=self._tls_identity).status()
-        if not health.serving_voter:
+        gateway = Gateway(command.client_url, limits.idle, tls_identity=self._tls_identity)
+        if not gateway.status().serving_voter:
             raise UploadFailed("the member is not a voter, or has no leader")
+        # A snapshot has only what this member has applied.  A linearizable read makes it apply
+        # every acknowledged write, even if etcd then denies the read.  If the read fails, the
+        # quorum may just have been lost, and this snapshot is better than none.
+        with contextlib.suppress(GatewayError):
+            evolve(gateway, timeout=CATCH_UP_SECONDS).confirm_quorum()
+        health = gateway.status()
         snapshot = LiveSnapshot(
             command.client_url,
             idle_seconds=limits.idle,

@@ -18,7 +18,10 @@ from attrs import evolve
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.upload import BackupUpload, send
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.http.client import Limits
+from etcdmesos.etcd.members import Alarm
 from etcdmesos.executor.commands import SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent, CommandFailed
 from etcdmesos.protocol.orders import Kept, Means, UploadTarget
@@ -27,7 +30,7 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_s
 from tests.adapters.backups.places import CLUSTER, PLACES, access, snapshot_like, target_of
 from tests.adapters.etcd.peers import post
 from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, EtcdCluster, binary, etcd_cluster
+from tests.real_etcd import VERSIONS, EtcdCluster, binary, enable_users, etcd_cluster
 
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 FILE = NAME + ".db"
@@ -127,6 +130,44 @@ def test_what_arrives_is_a_snapshot_by_etcds_own_word(
         env={"ETCDCTL_API": "3"},
     )
     assert f", {VALUES + 1}, " in said
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_lagging_member_catches_up_before_its_snapshot(
+    version: str, executor: Executor, server: FileServer, tmp_path: Path
+) -> None:
+    """The cluster has users, and later an alarm under which etcd refuses every read."""
+    with etcd_cluster(version, 3, tmp_path / "e") as cluster:
+        leader = cluster.leading()
+        follower = next(member for member in cluster.members if member is not leader)
+        enable_users(version, leader.client_url, "root:secret")
+        root = Gateway(leader.client_url, WITHIN, user=EtcdUser(lambda: ("root", "secret")))
+        token, _ = Gateway(follower.client_url, WITHIN).authenticate("root", "secret")
+        command = SendBackup(
+            name=NAME,
+            client_url=follower.client_url,
+            way=way_of(server)[1],
+            seconds=WITHIN,
+            idle_seconds=WITHIN,
+            user_token=token,
+        )
+
+        def sent_revision() -> int:
+            sent = executor.end()
+            assert isinstance(sent, BackupSent), sent
+            return sent.revision
+
+        follower.signal(signal.SIGSTOP)
+        for _ in range(VALUES):
+            root.call("/v3/kv/put", {"key": "AAAA", "value": "A" * 2**20})
+        executor.port.submit(command)
+        follower.signal(signal.SIGCONT)
+        assert sent_revision() == VALUES + 1
+
+        root.raise_alarm(Alarm(member_id=leader.member_id(), kind="CORRUPT"))
+        executor.port.submit(command)
+        assert sent_revision() == VALUES + 1
 
 
 @pytest.mark.real
