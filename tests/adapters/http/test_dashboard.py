@@ -17,6 +17,7 @@ from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from tests.adapters.http.test_proxies import proxy_header, send
 from tests.adapters.mesos.test_sandboxes import mesos
 from tests.admin_stand import TOKEN, TOKENS, Scheduler, scheduler
 from tests.browser import browser, needs_browser
@@ -586,4 +587,28 @@ def test_a_member_that_has_yet_to_be_started_outside_is_shown(window):
         window.wait("document.querySelectorAll('#members tbody tr').length === 4")
         window.press("Move out of Mesos")
         assert window.run("return document.querySelector('#action input[name=member]') !== null")
+        assert window.errors() == []
+
+
+@needs_browser
+@pytest.mark.parametrize("width", [1280, 390])
+def test_proxies_are_listed_as_text_with_the_first_expiry_on_top(window, width, tmp_path):
+    markup = "<img/src=x>" + "W" * 80
+
+    def report_proxies(shown):
+        shown.move_to_the_present()
+        days_left = {"app-1": 300, "app-2": 10, markup: -1}
+        admin = Scheduler(None, f"127.0.0.1:{shown.server.port}")
+        for host, days in days_left.items():
+            send(admin, proxy_header(host=host, certificate_expiry=time.time() + days * 86400))
+        send(admin, *(proxy_header(host=f"plain-{n}") for n in range(20)))
+
+    with opened(window, "given healthy", prepare=report_proxies, width=width) as shown:
+        window.wait(SHOWN.format("findings"), f"1 proxy reports an expired certificate ({markup}")
+        window.picture(tmp_path / "proxies.png")
+        assert window.texts("#proxies strong")[:3] == [markup, "app-2", "app-1"]
+        assert window.texts("#proxies summary") == ["18 more"]
+        assert window.run(f"return {STATE}") == "good"
+        assert window.run("return document.documentElement.scrollWidth") <= width
+        assert escape(markup) in shown.get("/")[1]
         assert window.errors() == []

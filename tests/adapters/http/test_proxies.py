@@ -16,7 +16,7 @@ from tests.cluster.documented import status_validator
 from tests.cluster.test_report import staged
 
 
-def report(**changes):
+def proxy_header(**changes):
     """Return the header as released proxies send it."""
     fields = {
         "framework": "etcd-c",
@@ -67,7 +67,7 @@ def test_the_finding_lasts_from_30_days_before_the_expiry_until_the_renewal(
 ):
     with admin_after(HEALTHY) as (admin, now):
         expiry = iso(now + remaining)
-        send(admin, report(certificate_expiry=now + remaining, added_by_a_later_version=1))
+        send(admin, proxy_header(certificate_expiry=now + remaining, added_by_a_later_version=1))
         status = Client(ClientConfig(admin=admin.address)).status()
         status_validator().validate(status.document)
         [proxy] = status.proxies
@@ -83,7 +83,7 @@ def test_the_finding_lasts_from_30_days_before_the_expiry_until_the_renewal(
         assert f"app-1 (127.0.0.1), version 0.1.0, certificate {words} {expiry}" in text
         assert text.count("proxy_certificate: ") == len(reasons)
 
-        send(admin, report(certificate_expiry=now + 365 * DAY))
+        send(admin, proxy_header(certificate_expiry=now + 365 * DAY))
         assert (hosts(admin), get(admin)["findings"]) == (["app-1"], [])
 
 
@@ -92,10 +92,10 @@ def test_malformed_reports_and_those_for_another_framework_are_ignored():
     bad_times = ("soon", True, -1, 1e300, 10**400, float("nan"), float("inf"), [])
     with admin_after(HEALTHY) as (admin, _):
         send(admin, "", "{", "{}", "[]", "null", '"host"', "\xff", "[" * 4000)
-        send(admin, report(framework="staging"), report(padding="x" * 5000))
+        send(admin, proxy_header(framework="staging"), proxy_header(padding="x" * 5000))
         for field in ("framework", "host", "listen", "version"):
-            send(admin, *(report(**{field: word}) for word in bad_words))
-        send(admin, *(report(certificate_expiry=time) for time in bad_times))
+            send(admin, *(proxy_header(**{field: word}) for word in bad_words))
+        send(admin, *(proxy_header(certificate_expiry=time) for time in bad_times))
         assert hosts(admin) == []
 
 
@@ -104,9 +104,9 @@ def test_a_proxy_is_listed_until_it_stops_asking():
     snapshots = [(model, now)]
     with showing(snapshots) as address:
         admin = Scheduler(None, address)
-        send(admin, report(host="running"), report(host="stopped"))
+        send(admin, proxy_header(host="running"), proxy_header(host="stopped"))
         snapshots.append((model, now + LISTED_SECONDS - 1))
-        send(admin, report(host="running"))
+        send(admin, proxy_header(host="running"))
         assert hosts(admin) == ["running", "stopped"]
         snapshots.append((model, now + LISTED_SECONDS + 1))
         assert hosts(admin) == ["running"]
@@ -118,9 +118,12 @@ def test_a_flood_is_bounded_and_changes_only_the_list_and_one_finding(capsys):
         responses = [admin.asked("GET", path) for path in paths]
         status = get(admin)
         line_count = status_text(capsys, admin).count("\n")
-        send(admin, report(host="real"))
-        send(admin, *(report(host=f"x{n}", certificate_expiry=now) for n in range(MAX_PROXIES + 5)))
-        send(admin, report(host="real", version="0.2.0"))
+        send(admin, proxy_header(host="real"))
+        send(
+            admin,
+            *(proxy_header(host=f"x{n}", certificate_expiry=now) for n in range(MAX_PROXIES + 5)),
+        )
+        send(admin, proxy_header(host="real", version="0.2.0"))
 
         flooded = get(admin)
         assert len(flooded["proxies"]) == MAX_PROXIES
@@ -135,7 +138,7 @@ def test_a_flood_is_bounded_and_changes_only_the_list_and_one_finding(capsys):
 
 def test_proxies_do_not_push_a_problem_off_the_screen():
     with admin_after(ONE_DEAD) as (admin, _):
-        send(admin, *(report(host=letter * 100, version="9" * 100) for letter in "abc"))
+        send(admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc"))
         screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")
     assert "etcd-2 is dead" in screen
     assert len(screen.splitlines()) < 24
@@ -143,5 +146,5 @@ def test_proxies_do_not_push_a_problem_off_the_screen():
 
 def test_a_standby_raises_no_finding():
     with scheduler(standby=True) as standby:
-        send(standby, report(certificate_expiry=0))
+        send(standby, proxy_header(certificate_expiry=0))
         assert (hosts(standby), get(standby)["findings"]) == (["app-1"], [])
