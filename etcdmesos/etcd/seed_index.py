@@ -31,4 +31,12 @@ def seed_index(unix_time: float, known_indexes: Iterable[int]) -> int:
     # of the clock, and the next restore of an old backup would start too low.
     by_data = (index + _ENTRIES_PER_SECOND for index in known_indexes)
     undamaged = (index for index in by_data if index < _MAX_INDEX)
-    return max(MIN_SEED_INDEX, by_clock, *undamaged)
+    lowest = max(MIN_SEED_INDEX, by_clock, *undamaged)
+    return lowest + -lowest % _ENTRIES_PER_SECOND  # rounded up for `highest_possible_start`
+
+
+def highest_possible_start(index: int) -> int:
+    """Return the highest raft index at which a cluster that is now at `index` can have started."""
+    if index < MIN_SEED_INDEX:
+        return 0
+    return index - index % _ENTRIES_PER_SECOND

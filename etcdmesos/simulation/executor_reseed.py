@@ -14,6 +14,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.etcd.members import MemberHealth
+from etcdmesos.etcd.seed_index import seed_index
 from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
@@ -35,6 +36,7 @@ from etcdmesos.executor.events import (
 )
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
+from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.backups.upload import download, download_changes
 from etcdmesos.simulation.etcd.data_directory import (
     DataDirectory,
@@ -325,6 +327,7 @@ class ReseedPort:
             initial_cluster=f"{command.name}={command.peer_url}",
             token=command.token,
             bump_revision=command.bump_revision,
+            raised_index=seed_index(UNIX_START + disk.clock.now, [snapshot.state.applied]),
         )
         disk.write(self._path(command.data_directory), restored)
         if self._watcher is not None:

@@ -11,6 +11,7 @@ from attrs import define
 
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.etcd.seed_index import highest_possible_start
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.log import CONFIGURATION_KINDS, Entry
@@ -65,7 +66,8 @@ class MemberWatch:
             and p.cluster_id == process.cluster_id
             and p.raft.leadership is not None
         ]
-        if leaders and index * 100 >= READY_PERCENT * max(leaders):
+        start = highest_possible_start(index)
+        if leaders and (index - start) * 100 >= READY_PERCENT * (max(leaders) - start):
             self._caught_up.add(one)
             self._world.see(f.LearnerCaughtUp(member=hexadecimal(one)))
 

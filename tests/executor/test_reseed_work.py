@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -330,6 +331,7 @@ def test_every_seed_refuses_the_tokens_of_earlier_clusters(
             member.kill()
             if data_is_lost:
                 shutil.rmtree(tmp_path / DATA / "member")
+                time.sleep(1.0)  # only the clock orders these seeds, in whole seconds
             else:
                 work.submit(evolve(COPY, path=f"reseed/{generation}/copy.db"))
                 saved = posted.next(ev.SnapshotSaved)

@@ -35,6 +35,7 @@ from etcdmesos.cluster.safety.acts import RemoveFromCluster
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, MemberList
+from etcdmesos.etcd.seed_index import highest_possible_start
 
 CAUGHT_UP_SHARE = 0.9
 """A learner must have this share of the leader's log.  It is etcd's own threshold, readyPercent."""
@@ -171,13 +172,13 @@ def _has_caught_up(model: Model, member: Member, state: Assessment) -> bool:
         for m in model.record.members
         if m.name in state.agreeing and (latest := model.member_view(m.name).latest) is not None
     ]
-    return (
-        health is not None
-        and health.learner
-        and health.member_id == member.id
-        and bool(commit_indexes)
-        and health.applied_index >= CAUGHT_UP_SHARE * max(commit_indexes)
-    )
+    if health is None or not health.learner or health.member_id != member.id or not commit_indexes:
+        return False
+    # A reseeded or restored cluster starts at a huge index.  Counted from 0, as etcd does, any lag
+    # would be within the threshold.
+    committed = max(commit_indexes)
+    start = highest_possible_start(committed)
+    return health.applied_index - start >= CAUGHT_UP_SHARE * (committed - start)
 
 
 def _has_started(model: Model, member: Member, listing: MemberList) -> bool:

@@ -188,11 +188,12 @@ def restore(
     token: str,
     skip_hash_check: bool = False,
     bump_revision: int = 0,
+    raised_index: int = 0,
 ) -> DataDirectory:
     """`snapshot restore`: a directory for the member `name` of a new cluster.
 
     Raises OfflineFailure as the tool does.  Where the directory goes must be free (`Disk.write`
-    sees to it).
+    sees to it).  `raised_index` is the raft index that an executor then gives the directory.
     """
     if bump_revision and not version.bumps_revisions:
         raise OfflineFailure("unknown flag: --bump-revision")
@@ -204,10 +205,10 @@ def restore(
     own = [member for member in members.values() if member.name == name]
     if not own:
         raise OfflineFailure(f"couldn't find local name {name!r} in the initial cluster")
-    state = _restored_state(snapshot.state, members)
+    index = raised_index or len(members)
+    state = _restored_state(snapshot.state, members, index)
     state.revision += bump_revision
     state.compacted = state.revision if bump_revision else state.compacted
-    index = len(members)
     return DataDirectory(
         log=RaftLog(state, base_index=index, base_term=1),
         hard_state=HardState(term=1, commit=index),
@@ -217,13 +218,13 @@ def restore(
     )
 
 
-def _restored_state(old: State, members: dict[int, Member]) -> State:
+def _restored_state(old: State, members: dict[int, Member], index: int) -> State:
     """The keys of a snapshot under a new member list, as if nothing else had ever happened."""
     state = old.copy()
     state.removed = {}
     state.alarms = old.alarms.copy()
     state.set_members(members)
-    state.applied = state.kv_index = len(members)
+    state.applied = state.kv_index = index
     state.applied_term = 1
     return state
 
