@@ -505,6 +505,14 @@ class Code(enum.Enum):
         "passwords as empty once etcd {given} (-etcd-bin) joins; start the scheduler with etcd "
         "3.4, or confirm with -allow-mixed-versions and set no passwords until all members run 3.5"
     )
+    OLD_TOKENS_HANG = (
+        "clients that logged in before the reseed or restore at {at} may hang, because etcd does "
+        "not refuse their tokens: restart those clients"
+    )
+    TOKENS_NEED_ROLLOUT = (
+        "the executor of {members} may be too old to keep clients with a password from hanging "
+        "after a reseed: run etcd-mesos-ctl rollout start"
+    )
     ETCD_VERSIONS_MIXED = (
         "etcd 3.4 ({old}) and 3.5 ({new}) are mixed, so the 3.4 members store new passwords as "
         "empty: do not add users or change passwords until all members run the same version"

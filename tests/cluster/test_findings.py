@@ -175,6 +175,7 @@ def test_the_names_never_change() -> None:
         *("no_quorum", "role", "memory", "mixed_versions", "data_loss", "protection"),
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
         "reseed_space",
+        "auth_tokens",
         "proxy_certificate",
         "earlier_cluster",
     }

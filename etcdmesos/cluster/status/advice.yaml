@@ -257,6 +257,12 @@ findings:
     do: >-
       Give the scheduler [an etcd user](guide/security.md#users-and-roles), or see [when certificates are
       rejected](guide/security.md#when-certificates-are-rejected)
+  auth_tokens:
+    reasons: old_tokens_hang, tokens_need_rollout
+    means: Clients with a password may hang after a reseed or restore, because etcd does not refuse their old tokens
+    do: >-
+      Restart any client that hangs, and run `etcd-mesos-ctl rollout start` if members have an older executor; see
+      [clients' tokens](guide/security.md#tokens-of-clients)
   cluster_id_mismatch:
     reasons: member_of_other_cluster, list_of_other_cluster
     means: Another cluster answers at a member's address

@@ -45,6 +45,7 @@ from etcdmesos.cluster.reason import Code, Reason, member_death_reason, task_sta
 from etcdmesos.cluster.state.elections import FLAPPING_WINDOW_SECONDS, MAX_TERM_RISES
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
+from etcdmesos.cluster.status.auth_tokens import auth_token_warnings
 from etcdmesos.cluster.status.certificates import certificate_warnings
 from etcdmesos.cluster.status.change_log import log_lag_warning
 from etcdmesos.cluster.status.closing import closure_reason
@@ -93,6 +94,7 @@ class FindingKind(enum.Enum):
     CLOSED = "closed"
     NOT_COMPARED = "not_compared"
     NO_ACCESS = "no_access"
+    AUTH_TOKENS = "auth_tokens"
     BACKUP = "backup"
     EARLIER_CLUSTER = "earlier_cluster"
     DRILL = "drill"
@@ -157,6 +159,7 @@ def findings(
         *_role_findings(model),
         *_launch_findings(model, now),
         *_mixed_version_findings(model),
+        *_cluster_findings(FindingKind.AUTH_TOKENS, auth_token_warnings(model, now)),
         *_security_findings(model, now),
         *_findings_by_member(FindingKind.LOST_WRITES, lost_write_warnings(model)),
         *_cluster_findings(FindingKind.DATA_LOSS, unacknowledged_losses(model.record)),

@@ -1,0 +1,105 @@
+"""A seed starts at a high raft index so that etcd refuses old tokens, or the operator is warned."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.state.events import MemberProbed
+from etcdmesos.cluster.state.reseed import CompletedReseed
+from etcdmesos.cluster.status.findings import findings
+from etcdmesos.etcd.seed_index import highest_possible_start, seed_index
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+NOW = 1_800_000_000.0
+YEAR = 365 * 86400.0
+RAISED = seed_index(NOW, ())
+ALL = "etcd etcd-1 etcd-2 etcd-3"
+
+
+@given(st.lists(st.tuples(st.floats(3.0, YEAR), st.booleans()), max_size=20))
+def test_each_seed_starts_above_all_earlier_clusters(recoveries: list[tuple[float, bool]]) -> None:
+    """Each cluster commits 100,000 entries a second, and its data may be lost."""
+    now = NOW
+    index = 0
+    for lifetime, data_is_lost in recoveries:
+        start = seed_index(now, () if data_is_lost else (index,))
+        assert start > index
+        assert highest_possible_start(start + 500) == start
+        now += lifetime
+        index = start + int(lifetime * 100_000)
+
+
+@pytest.mark.parametrize("clock", [0.0, NOW - YEAR, NOW + 1000 * YEAR])
+def test_a_wrong_clock_or_a_damaged_index_does_no_harm(clock: float) -> None:
+    assert RAISED + 500 < seed_index(clock, (RAISED, 2**64 - 1)) < 2**53
+
+
+@pytest.mark.parametrize("start", [0, RAISED])
+@pytest.mark.parametrize(("applied", "promoted"), [(899, False), (900, True)])
+def test_a_learner_needs_most_entries_since_the_seed(
+    start: int, applied: int, promoted: bool
+) -> None:
+    stage = Stage()
+    stage.play("given healthy\netcd etcd-1 etcd-3\ntick 2\nfailed etcd-2")
+    stage.play("outcome done remove etcd-2\noffers d\noutcome done add etcd-4\nstarting etcd-4")
+    stage.play("etcd etcd-1 etcd-3 etcd-4 behind=etcd-4\ntick 2")
+    for name, index in (("etcd-1", start + 1000), ("etcd-4", start + applied)):
+        learner = name == "etcd-4"
+        health = make.health(name, commit_index=index, applied_index=index, learner=learner)
+        stage.feed(MemberProbed(member=name, health=health))
+    assert (stage.model.record.change is not None) is promoted
+
+
+@pytest.mark.parametrize(
+    ("auth", "options", "executor", "warned"),
+    [
+        ("token=t", (), "http://newer/e", True),
+        ("token=t", (), "http://x/e", False),
+        ("", (), "http://newer/e", False),
+        ("token=t", ("--auth-token=jwt,priv-key=/k,sign-method=HS256",), "http://newer/e", False),
+    ],
+)
+def test_other_executors_are_a_finding_with_simple_tokens(
+    auth: str, options: tuple[str, ...], executor: str, warned: bool
+) -> None:
+    stage = Stage()
+    stage.settings = evolve(stage.settings, etcd_options=options)
+    stage.play("given healthy")
+    artifacts = evolve(stage.settings.artifacts, executor_uri=executor)
+    stage.settings = evolve(stage.settings, artifacts=artifacts)
+    stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3")
+    output = stage.play(f"{ALL} {auth}\ntick 5\nfindings")
+    assert ("auth_tokens: tokens_need_rollout(members=etcd-1+etcd-2+etcd-3)" in output) is warned
+
+
+@pytest.mark.parametrize(
+    ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED, 0, False)]
+)
+def test_a_reseed_at_a_low_index_is_a_finding_for_a_day(
+    index: int, hours: int, warned: bool
+) -> None:
+    stage = Stage()
+    stage.play(f"given healthy\n{ALL} token=t\ntick 5")
+    for name in ALL.split()[1:]:
+        health = make.health(name, commit_index=index, applied_index=index)
+        stage.feed(MemberProbed(member=name, health=health))
+    reseed = CompletedReseed(
+        generation=stage.model.record.generation,
+        at=stage.model.unix_time(stage.now) - hours * 3600,
+        why="",
+        member="etcd-1",
+        revision=1,
+        bump=0,
+        highest_revision=1,
+        proven=True,
+        by_operator=False,
+        past=(),
+    )
+    model = evolve(stage.model, record=evolve(stage.model.record, reseeds=(reseed,)))
+    texts = [finding.text for finding in findings(model, assess(model, stage.now), stage.now)]
+    assert any("restart those clients" in text for text in texts) is warned
