@@ -606,6 +606,7 @@ class Code(enum.Enum):
         "waiting for {tasks} to stop, or for an offer with room for a member[ ({excluded})]"
     )
     WAITING_FOR_NEW_LEADER = "waiting for etcd to elect a new leader"
+    DRAINING_CLIENTS = "proxies are moving their clients off {member}"
     WAITING_FOR_BACKUP = "waiting for a backup before {member} is stopped"
     REMOVAL_UNSAFE = "{members} cannot be replaced: the remaining members would have no quorum"
     ETCD_REFUSED = "etcd said: {said}"

@@ -10,6 +10,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.backups.before_changes import removal_backup_blocker
 from etcdmesos.cluster.corruption.comparing import members_disagree
+from etcdmesos.cluster.membership.client_drain import drain_blocker
 from etcdmesos.cluster.membership.departure import max_members
 from etcdmesos.cluster.membership.replacement import Repair, foreign_entries, next_repair
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker
@@ -108,6 +109,8 @@ def membership_change_blocker(model: Model, now: float) -> Reason | None:
     change = next_change(model, state, now)
     if isinstance(change, Placement):
         return Reason(Code.ADDING_MEMBER_SOON)
+    if isinstance(change, Repair) and change.planned:
+        return drain_blocker(model, now)
     return change.why if isinstance(change, Blocked) else removal_backup_blocker(model, now)
 
 

@@ -295,6 +295,17 @@ class LeaderTransferView:
 
 
 @frozen(kw_only=True)
+class ClientDrain:
+    """The time that proxies are given to move their clients off one member."""
+
+    member: str
+    done_at: float
+    """When the member may be removed or defragmented."""
+    expires_at: float
+    """When clients may return, if neither has begun."""
+
+
+@frozen(kw_only=True)
 class MaintenanceView:
     """Which machines go down for maintenance, according to Mesos."""
 
@@ -432,6 +443,7 @@ class Model(Stateful):
     terms: TermHistory = field(factory=TermHistory)
     membership: MembershipView = MembershipView()
     leader_transfer: LeaderTransferView = LeaderTransferView()
+    client_drain: ClientDrain | None = None
     slow_leader_transfer_at: float | None = None
     """When an etcd leader was last asked to transfer its leadership because its disk is slow."""
     maintenance: MaintenanceView = MaintenanceView()

@@ -347,6 +347,11 @@ class Settings:
     seconds (its HealthInterval)."""
     unsettled_limit: float = 6.0
     """How long such a change is retried at that rate, before the backoff applies."""
+    drain_seconds: float = 5.0
+    """How long clients get to leave a member before its planned removal or defragmentation.
+
+    A proxy asks the scheduler every 2 s, and requests in progress need the rest.
+    """
 
     rolling_update: RollingUpdate = RollingUpdate.MANUAL
     allow_mixed_versions: bool = False

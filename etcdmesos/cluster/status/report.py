@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from etcdmesos.cluster.membership.client_drain import is_draining
 from etcdmesos.cluster.queries.alarms import alarm_kinds
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
 from etcdmesos.cluster.queries.kept_data import kept_data_hosts
@@ -193,6 +194,7 @@ def _member_json(model: Model, member: Member, state: Assessment, now: float) ->
         "step": member.step.value,
         "leaving": member.leaving,
         "renewal": member.renewal,
+        "draining": is_draining(model, member, now),
         "serving": member.name in state.agreeing and state.serving and not member.corrupt,
         "corrupt": member.corrupt,
         "leader": bool(member.id) and member.id == state.leader,

@@ -12,6 +12,7 @@ from etcdmesos.cluster.defrag.running import current_defrag_step
 from etcdmesos.cluster.health.availability import voters_hidden_from_scheduler
 from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import reason_to_abandon_bootstrap
+from etcdmesos.cluster.membership.client_drain import drain_blocker
 from etcdmesos.cluster.membership.departure import (
     LEAVING_EXPLANATIONS,
     departure_reason,
@@ -188,7 +189,7 @@ def _healthy_reasons(model: Model, now: float) -> Iterator[Reason]:
     # The finding for a NOSPACE alarm already names the step of the defragmentation.
     has_nospace_finding = any(reason.code is Code.ALARM_NOSPACE for reason in problems)
     if defrag_step is not None and not has_nospace_finding:
-        yield defrag_step
+        yield drain_blocker(model, now) or defrag_step
     yield from problems
     yield from move_reasons(model)
     yield from _requested_change_reasons(model, now)

@@ -1,0 +1,56 @@
+"""This module gives the proxies time to move their clients off a member that will stop answering.
+
+etcd fails the requests in progress on a member that is removed, and blocks them on one that is
+defragmented.  So /stats first shows the member as draining.  It keeps serving and voting meanwhile.
+
+The wait has a fixed length, because the scheduler cannot trust what proxies report.  It is not
+saved: a scheduler that takes over waits again.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import ClientDrain, Context, Model
+from etcdmesos.cluster.state.record import Member, Role
+
+
+def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
+    """Start or continue to drain `member`.  Also return whether the caller must still wait.
+
+    The drain expires unless the caller repeats this, so an abandoned operation needs no cleanup.
+    """
+    model = context.model
+    now = context.now
+    if member.role is not Role.VOTER or len(voters(model.record)) == 1:
+        return context, False  # it has no clients, or they have nowhere to go
+    seconds = model.settings.drain_seconds
+    current = _drain_of(model, member, now)
+    done_at = now + seconds if current is None else current.done_at
+    drain = ClientDrain(member=member.name, done_at=done_at, expires_at=max(now, done_at) + seconds)
+    context = context.update(client_drain=drain)
+    return (context.wake_by(done_at), True) if now < done_at else (context, False)
+
+
+def is_draining(model: Model, member: Member, now: float) -> bool:
+    """Return whether clients should leave `member`, or stay away, for a planned operation."""
+    return (
+        _drain_of(model, member, now) is not None
+        or member.name == member_in_planned_removal(model.record)
+        or defragmenting(model, member)
+    )
+
+
+def drain_blocker(model: Model, now: float) -> Reason | None:
+    """Return which member's clients the scheduler is waiting for, or None."""
+    drain = model.client_drain
+    if drain is None or now >= drain.done_at:
+        return None
+    return Reason(Code.DRAINING_CLIENTS, member=drain.member)
+
+
+def _drain_of(model: Model, member: Member, now: float) -> ClientDrain | None:
+    drain = model.client_drain
+    return drain if drain and drain.member == member.name and now < drain.expires_at else None
