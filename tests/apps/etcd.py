@@ -5,6 +5,8 @@ from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from tests import waiting
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.stand import until
 
@@ -51,6 +53,9 @@ class Etcd(Cluster):
         self._wait_until_down(member)
         yield
         host.mend()
+        # After a short cut, the member still names its leader before its peers have reconnected.
+        gateway = Gateway(self.urls[member], tls_identity=self.identity)
+        waiting.until(gateway.list_members, f"{member} has caught up", 0.5, (GatewayError,))
 
     def vanish(self, member):
         """Its machine stops without closing any connection."""
