@@ -501,6 +501,7 @@ components:
         epoch: {type: integer, description: Goes up with every takeover by a scheduler}
         highest_revision: {type: integer, description: etcd's highest revision ever seen}
         framework_id: {type: string}
+        knows_cluster: {type: boolean, description: "False while this scheduler lacks or doubts its record"}
         framework_name: {type: string}
         master: {type: string, description: The leading Mesos master}
         counters:
