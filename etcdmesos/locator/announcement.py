@@ -21,6 +21,8 @@ class Advice:
 
     not_serving: frozenset[str] = frozenset()
     leaving: frozenset[str] = frozenset()
+    draining: frozenset[str] = frozenset()
+    """These members are about to stop answering, so their current clients should move too."""
 
 
 @frozen(kw_only=True)
@@ -116,5 +118,8 @@ def _parse_advice(members: Mapping[str, Any]) -> Advice:
             member_id
             for member_id, member in members.items()
             if member.get("leaving") or member.get("step") == "removing"
+        ),
+        draining=frozenset(
+            member_id for member_id, member in members.items() if member.get("draining")
         ),
     )

@@ -343,7 +343,9 @@ def set_routes(context: Context) -> Context:
     model = context.model
     # The scheduler reports which members do not serve, or are about to leave.
     avoided = model.advice.not_serving | model.advice.leaving
-    routes = routing.routes(model.checks, avoided)
+    # A member that fails while it is drained loses its clients like any other.
+    draining = model.advice.draining - model.advice.not_serving
+    routes = routing.routes(model.checks, avoided, draining)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))
