@@ -85,6 +85,7 @@ OF_ANY_PROGRAM = (
     "key-file",
     "limit",
     "listen-client-urls",
+    "listen-metrics-urls",
     "log-format",
     "log_dir",
     "master",

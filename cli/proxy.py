@@ -7,73 +7,18 @@ import resource
 import signal
 from contextlib import suppress
 
-from etcdmesos.config.master import password_warnings
 from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
-from etcdmesos.proxy.model import FrontKind
 
-from . import config_file, master_flags, tls_flags, value_warnings
+from . import config_file
 from . import flags as f
 from .daemon import exit_after, stop_on_signals
-from .logs import LOG_DIR, LOG_FORMAT, log_to
+from .logs import log_to
+from .proxy_flags import FLAGS, warnings
 from .settings import FlagValues
 
 PROGRAM = "etcd-mesos-proxy"
 ABOUT = "Gives clients one fixed address for the cluster, wherever Mesos runs its members."
-
-
-def _urls(text: str) -> tuple[str, ...]:
-    return tuple(url.strip() for url in text.split(",") if url.strip())
-
-
-flag = f.FlagsOf(ProxyConfig)
-FLAGS = (
-    *f.group(
-        "Cluster",
-        f.CONFIG,
-        master_flags.MASTER,
-        master_flags.CLUSTER_NAME,
-        master_flags.FRAMEWORK_NAME,
-        flag("admin-urls", _urls, "comma-separated scheduler URLs (http://host:23400) to "
-             "query in addition to those registered with the master"),
-    ),
-    *f.group(
-        "Client endpoint",
-        flag("listen-client-urls", f.address, "address to listen on"),
-        flag("front", f.OneOf(tuple(kind.value for kind in FrontKind)),
-             "what clients connect to: tcp (recommended) passes bytes through, and the others "
-             "run one of etcd's proxies",
-             unset="tcp without an etcd binary; otherwise grpc-proxy, or gateway if etcd uses "
-             "authentication without TLS"),
-        flag("max-connections", f.whole_number,
-             "the tcp front refuses connections beyond this number"),
-        flag("connect-timeout", f.duration, "how long the tcp front lets a new connection "
-             "wait for a member that serves"),
-        flag("etcd-bin", f.text, "path to etcd, for fronts other than tcp",
-             unset="next to this program, then on PATH"),
-        flag("data-dir", f.text, "folder for the data and log of fronts other than tcp",
-             unset="a temporary folder"),
-    ),
-    *f.group(
-        "TLS to members",
-        flag("ca-cert-file", f.text, "certificate of the cluster's CA"),
-        flag("cert-file", f.text, "client certificate of this proxy, created by "
-             "etcd-mesos-ctl client-cert"),
-        flag("key-file", f.text, "private key for -cert-file"),
-    ),
-    *f.group(
-        "Access to Mesos and ZooKeeper",
-        master_flags.PRINCIPAL,
-        master_flags.SECRET_FILE,
-        *tls_flags.MESOS,
-        master_flags.ZK_AUTHENTICATION_FILE,
-        *tls_flags.ZOOKEEPER,
-        flag("zk-session-timeout-seconds", f.duration, "how long the proxy waits for an "
-             "unresponsive ZooKeeper server before it tries another"),
-    ),
-    *f.group("Logs", LOG_DIR, LOG_FORMAT),
-    *f.GLOG,
-)  # fmt: skip
 
 
 def main() -> None:
@@ -99,12 +44,7 @@ def _run(values: FlagValues) -> int:
     config = f.to_config(ProxyConfig, values)
     proxy = Proxy(config)
     log_to(PROGRAM, values["log_dir"], values["log_format"])
-    for warning in (
-        *f.without_effect(FLAGS, values, os.environ),
-        *value_warnings.about_values(FLAGS, values),
-        *value_warnings.about_file(values),
-        *([] if "master" in values.from_file else password_warnings("master", config.master)),
-    ):
+    for warning in warnings(config, values):
         log.warning(warning)
     _raise_open_file_limit()
     stop_on_signals(proxy, signal.SIGHUP)

@@ -164,7 +164,6 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cli.ineffective": "etcdmesos.cli.flags",
     "etcdmesos.cli.member_disk": "etcdmesos.config.member_disk",
     "etcdmesos.cli.programs": "etcdmesos.adapters.processes.programs",
-    "etcdmesos.cli.proxy_flags": "etcdmesos.cli.proxy",
     "etcdmesos.cli.reference": "etcdmesos.cli.pages.commands",
     "etcdmesos.cli.scheduler_settings": "etcdmesos.config.scheduler",
     "etcdmesos.cli.secret_file": "etcdmesos.adapters.secret_file",

@@ -278,10 +278,11 @@ _SET_UP = (
             "scheduler is written to the configuration.  No file is overwritten.",
             example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
             "-backup-url=s3://backups/etcd", offline=True),
-    Command("check", _CHECK, "test a scheduler's configuration without starting it",
+    Command("check", _CHECK, "test the configuration of a scheduler or a proxy",
             more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
-            details="Run it on the scheduler's machine, as the scheduler's user.  It accepts the "
-            "scheduler's flags, and is safe while the cluster runs.",
+            details="Run it on that program's machine, as its user.  It accepts the program's "
+            "flags, and is safe while the cluster runs.  For a proxy, it tests the whole path to "
+            "a member.",
             example="-config=/etc/etcd-mesos/shop/scheduler.yaml", offline=True),
     Command("ca", _CERTIFICATES, "create a certificate authority (CA) for TLS", ("action",),
             more_flags=lambda module: module.CA_FLAGS, offers=lambda module: (module.INIT,),

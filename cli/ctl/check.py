@@ -1,20 +1,23 @@
-"""etcd-mesos-ctl check: tests a scheduler's configuration without starting a cluster."""
+"""etcd-mesos-ctl check: tests the configuration of a scheduler or a proxy without starting it."""
 
 from __future__ import annotations
 
 import logging
 import os
 from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
 
 from attrs import asdict, evolve
 
-from etcdmesos.cli import config_file, scheduler_flags
+from etcdmesos.cli import config_file, proxy_flags, scheduler_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import RED, YELLOW
 from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.client.admin import Client
+from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.deployment.preflight import preflight
+from etcdmesos.deployment.proxy_checks import check_proxy
 from etcdmesos.deployment.results import Outcome, Result
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -30,32 +33,68 @@ def of_the_scheduler(shown: Collection[str] = ()) -> Iterator[f.Flag]:
             yield evolve(flag, required=False, hidden=flag.name not in shown)
 
 
+_SCHEDULER_NAMES = {flag.name for flag in scheduler_flags.FLAGS}
+_PROXY_NAMES = {flag.name for flag in proxy_flags.FLAGS}
+_ONLY_PROXY_FLAGS = [flag for flag in proxy_flags.FLAGS if flag.name not in _SCHEDULER_NAMES]
 FLAGS = (
     f.Flag("timeout", f.duration, 60.0, "how long to wait for all servers together"),
     *of_the_scheduler(),
+    *(evolve(flag, hidden=True, exact=True) for flag in _ONLY_PROXY_FLAGS),
 )
 _COLOURS = {Outcome.WARNING: YELLOW, Outcome.FAILED: RED}
 
 
 def read_file(path: str, _overrides: Mapping[str, Setting]) -> Mapping[str, Setting]:
-    """Accept exactly the keys that the scheduler accepts."""
-    return config_file.read(scheduler_flags.FLAGS, path)
+    """Accept the keys of the scheduler and the proxy.  `_is_proxy` rejects a mixture."""
+    return config_file.read((*scheduler_flags.FLAGS, *_ONLY_PROXY_FLAGS), path)
+
+
+def _is_proxy(values: FlagValues) -> bool:
+    """Return whether the settings are a proxy's.  Raises BadUsage if some are a scheduler's.
+
+    If both programs accept them, the file's name decides.  Variables do not count, because one
+    environment may serve both programs.
+    """
+    settings = values.settings
+    names = {name for name in settings if settings[name].name != f.variable(name)}
+    of_proxy = names & (_PROXY_NAMES - _SCHEDULER_NAMES)
+    of_scheduler = names & (_SCHEDULER_NAMES - _PROXY_NAMES)
+    if of_proxy and of_scheduler:
+        strays = min(of_proxy, of_scheduler, key=len)
+        owner = "proxy" if strays is of_proxy else "scheduler"
+        raise BadUsage(f"{settings[min(strays)].origin()} is only for a {owner}: remove it")
+    return bool(of_proxy) or (not of_scheduler and "proxy" in Path(values["config"]).name)
+
+
+def _scheduler_results(values: FlagValues) -> Iterator[Result]:
+    def warnings(config: SchedulerConfig) -> list[str]:
+        ignored = f.without_effect(scheduler_flags.FLAGS, values, os.environ)
+        return ignored + scheduler_flags.warnings(config, values)
+
+    return preflight(values, seconds=values["timeout"], flag_warnings=warnings)
+
+
+def _proxy_results(values: FlagValues) -> Iterator[Result]:
+    proxy_values = f.values_of(proxy_flags.FLAGS, values.settings)
+    try:
+        config = f.to_config(ProxyConfig, proxy_values)
+    except BadUsage as error:
+        yield Result("settings", Outcome.FAILED, str(error), "correct the setting")
+        return
+    warnings = proxy_flags.warnings(config, proxy_values)
+    yield from check_proxy(config, seconds=values["timeout"], flag_warnings=warnings)
 
 
 def check(_client: Client, values: FlagValues, output: Output) -> None:
     """Print each result as soon as it is known.  Raises EtcdMesosError if a check has failed."""
     if not (values["config"] or values["master"]):
-        raise BadUsage("-config is missing: set it to the scheduler's configuration file")
+        raise BadUsage("-config is missing: set it to the file of a scheduler or a proxy")
     if values["timeout"] <= 0:
         raise BadUsage("-timeout must be more than 0")
     logging.getLogger("etcdmesos").addHandler(logging.NullHandler())  # no log on stderr
-
-    def warnings(config: SchedulerConfig) -> list[str]:
-        ignored = f.without_effect(scheduler_flags.FLAGS, values, os.environ)
-        return ignored + scheduler_flags.warnings(config, values)
-
+    run = _proxy_results if _is_proxy(values) else _scheduler_results
     results = []
-    for result in preflight(values, seconds=values["timeout"], flag_warnings=warnings):
+    for result in run(values):
         if result.outcome is Outcome.FAILED and result.message.startswith("-"):
             result = evolve(result, message=values.located(result.message))
         results.append(result)

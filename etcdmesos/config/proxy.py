@@ -1,20 +1,24 @@
-"""The proxy's settings."""
+"""The proxy's settings, and what both the proxy and `etcd-mesos-ctl check` make of them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, common_name, of_files
-from etcdmesos.adapters.locator.cluster_finder import admin_address
+from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, admin_address
+from etcdmesos.adapters.mesos.master_detection import MasterDetector
+from etcdmesos.adapters.processes import programs
 from etcdmesos.certificates.contents import etcd_can_read_pem, members_name
-from etcdmesos.config.master import MasterConfig
+from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.errors import BadUsage
+from etcdmesos.locator.finder import Wanted
 from etcdmesos.proxy.model import FrontKind
 
 
@@ -24,6 +28,7 @@ class ProxyConfig(MasterConfig):
 
     admin_urls: tuple[str, ...] = ()
     listen_client_urls: str = "http://127.0.0.1:2379"
+    listen_metrics_urls: str = ""
     front: Literal["", "tcp", "grpc-proxy", "gateway", "v2-proxy"] = ""
     max_connections: int = 4096
     connect_timeout: float = 10.0
@@ -35,7 +40,9 @@ class ProxyConfig(MasterConfig):
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
-        _listen_address(self.listen_client_urls)
+        _, client_port = self.listen
+        if self.metrics_address and self.metrics_address[1] == client_port:
+            raise BadUsage("-listen-metrics-urls needs another port than -listen-client-urls")
         _check_admin_urls(self.admin_urls)
         if self.max_connections < 1:
             raise BadUsage("-max-connections must be at least 1")
@@ -46,7 +53,13 @@ class ProxyConfig(MasterConfig):
     @property
     def listen(self) -> tuple[str, int]:
         """The host and port that clients connect to."""
-        return _listen_address(self.listen_client_urls)
+        return _listen_address("listen-client-urls", self.listen_client_urls)
+
+    @property
+    def metrics_address(self) -> tuple[str, int] | None:
+        """The host and port for metrics and the health check, if there is one."""
+        urls = self.listen_metrics_urls
+        return _listen_address("listen-metrics-urls", urls) if urls else None
 
     @property
     def front_kind(self) -> FrontKind | None:
@@ -54,11 +67,11 @@ class ProxyConfig(MasterConfig):
         return FrontKind(self.front) if self.front else None
 
 
-def _listen_address(urls: str) -> tuple[str, int]:
+def _listen_address(flag: str, urls: str) -> tuple[str, int]:
     """Return the host and port of the only URL in `urls`.  Raises BadUsage."""
     if "," in urls:
-        raise BadUsage(f"-listen-client-urls={urls}: only one address is allowed")
-    message = f"-listen-client-urls={urls}: must be http://host:port"
+        raise BadUsage(f"-{flag}={urls}: only one address is allowed")
+    message = f"-{flag}={urls}: must be http://host:port"
     try:
         parts = urlsplit(urls if "://" in urls else f"http://{urls}")
         port = parts.port
@@ -88,23 +101,17 @@ def _check_tls_settings(config: ProxyConfig) -> None:
         raise BadUsage(f"-front={config.front}: cannot connect to members over TLS; use -front=tcp")
 
 
-def read_tls_identity(config: ProxyConfig) -> IdentityProvider | None:
+def read_tls_files(config: ProxyConfig) -> ClientFiles | None:
     """Read the certificates for TLS to members and schedulers, if any.  Raises BadUsage."""
     files = {"ca-cert": config.ca_cert_file, "cert": config.cert_file, "key": config.key_file}
     if not config.cert_file:
-        return of_files(config.ca_cert_file, "", "") if config.ca_cert_file else None
+        return ClientFiles(config.ca_cert_file, "", "") if config.ca_cert_file else None
     if config.front_kind is not FrontKind.TCP:
         for flag, path in files.items():
             _check_for_etcd(flag, path)
-    tls_identity = of_files(
+    return ClientFiles(
         config.ca_cert_file, config.cert_file, config.key_file, members_name(config.framework)
     )
-    if user := common_name(tls_identity()):
-        raise BadUsage(
-            f"-cert-file={config.cert_file}: names the etcd user {user}, which the proxy does not "
-            "support: create a certificate without -as-user"
-        )
-    return tls_identity
 
 
 def _check_for_etcd(flag: str, path: str) -> None:
@@ -119,6 +126,43 @@ def _check_for_etcd(flag: str, path: str) -> None:
             f"-{flag}-file={path}: etcd cannot read it: save it as plain text, without a "
             f"byte-order mark or indentation{advice}"
         )
+
+
+def find_etcd(config: ProxyConfig) -> Path | None:
+    """Return the binary that runs the front, or None for the tcp front.  Raises BadUsage."""
+    if config.front_kind is FrontKind.TCP:
+        return None
+    beside = Path(sys.argv[0]).resolve().parent
+    try:
+        return programs.binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
+    except BadUsage as error:
+        if config.front or config.etcd_bin:
+            raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
+        return None
+
+
+def cluster_finder(
+    config: ProxyConfig,
+    access: MasterAccess,
+    detector: MasterDetector,
+    files: ClientFiles | None,
+    etcd: Path | None,
+    report_headers: Callable[[], Mapping[str, str]] = dict,
+) -> ClusterFinder:
+    """Return the proxy's finder, which the caller must close.  `etcd` is from `find_etcd`."""
+    return ClusterFinder(
+        Wanted(
+            cluster_name=config.cluster_name,
+            framework_name=config.framework,
+            admin_urls=config.admin_urls,
+        ),
+        detector,
+        credentials=access.credentials,
+        tls_identity=files.identity if files else None,
+        mesos_tls_identity=access.tls_identity,
+        tls_passthrough=etcd is None and not config.cert_file,
+        report_headers=report_headers,
+    )
 
 
 def warnings(config: ProxyConfig) -> list[str]:

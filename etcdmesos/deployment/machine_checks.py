@@ -11,10 +11,12 @@ from pathlib import Path
 
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
-from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.certificates.client_files import RENEW
+from etcdmesos.adapters.certificates.identity import certificates_in, of_files, validity
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.backups.drill import NotTried
+from etcdmesos.certificates.contents import CLIENT_WARNING_SECONDS
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import Certificates, admin_identity
 from etcdmesos.config.programs import find_programs
@@ -25,6 +27,7 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.members import bracketed
 from etcdmesos.etcd.versions import format_version
+from etcdmesos.units import iso
 
 log = logging.getLogger(__name__)
 
@@ -40,6 +43,30 @@ def check_secrets(config: SchedulerConfig) -> str:
             config.admin_token_file,
         )
     return "the admin token is valid"
+
+
+def check_client_certificates(folder: Path, certificates: Certificates, now: float) -> str:
+    """Check the expiry of the certificates that `init` and `client-cert` have left in `folder`."""
+    if (authority := certificates.authority) is None:
+        return "clients need no certificates"
+    expiries: dict[Path, float] = {}
+    for path in sorted(folder.glob("*.crt")):
+        try:
+            pem = certificates_in(str(path))
+        except BadUsage as error:
+            log.warning("%s", error)
+            continue
+        if authority.trusts_client(pem):
+            expiries[path] = validity(pem)[1]
+        elif path.name == "proxy.crt":  # other certificates may be for Mesos or ZooKeeper
+            log.warning("%s is not from this cluster's CA: %s", path, RENEW)
+    if expired := [f"{path} expired at {iso(at)}" for path, at in expiries.items() if at <= now]:
+        raise Problem("; ".join(expired), f"{RENEW}, or delete it if no client uses it")
+    for path, until in expiries.items():
+        if until < now + CLIENT_WARNING_SECONDS:
+            log.warning("%s expires at %s: %s", path, iso(until), RENEW)
+    valid = (f"{path.name} is valid until {iso(until)}" for path, until in expiries.items())
+    return "; ".join(valid) or f"{folder} has no client certificates"
 
 
 def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 from attrs import evolve, fields_dict
@@ -66,6 +67,7 @@ _REMEDIES = {
     "settings": _CORRECT,
     "secrets": _READABLE,
     "certificates": "use the CA files of the other schedulers; etcd-mesos-ctl ca init creates a CA",
+    "clients": _READABLE,
     "etcd": "check -etcd-bin (3.4 or newer), -etcd-option and -executor-bin",
     "disks": "set -scratch-dir to a folder in which the scheduler's user can write",
     "credentials": _READABLE,
@@ -96,7 +98,8 @@ def preflight(
         return
     with ExitStack() as resources:
         run = _Preflight(config, resources, size_error, values["log_dir"], flag_warnings(config))
-        yield from run_checks(run.checks(), seconds)
+        folder = Path(values["config"] or config.ca_cert_file).absolute().parent
+        yield from run_checks(run.checks(folder), seconds)
 
 
 def _config(values: Mapping[str, Any]) -> tuple[SchedulerConfig, str]:
@@ -132,7 +135,9 @@ class _Preflight:
         self._unended: list[str] = []
         """The newest backup of each cluster of this name that was never uninstalled."""
 
-    def checks(self) -> list[Check]:
+    def checks(self, folder: Path) -> list[Check]:
+        """Return the checks.  `folder` has the cluster's files."""
+
         def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
             return Check(
                 name, run, _REMEDIES[name], needs, (after,) if after else (), name not in _REMOTE
@@ -143,6 +148,7 @@ class _Preflight:
             check("settings", self._check_settings),
             check("secrets", lambda: machine_checks.check_secrets(self._config)),
             check("certificates", self._check_certificates),
+            check("clients", lambda: self._check_clients(folder), "certificates"),
             check("etcd", self._check_programs, after="certificates"),
             check("disks", self._check_disks),
             check("credentials", self._check_credentials),
@@ -170,6 +176,9 @@ class _Preflight:
         if until < self._now + CA_WARNING_LIFETIMES * certificate_lifetime(self._config):
             log.warning(Reason(Code.AUTHORITY_EXPIRES, until=iso(until)))
         return f"the CA can sign for members, and is valid until {iso(until)}"
+
+    def _check_clients(self, folder: Path) -> str:
+        return machine_checks.check_client_certificates(folder, self._certificates, self._now)
 
     def _check_programs(self) -> str:
         return machine_checks.check_programs(self._config, self._certificates)

@@ -21,6 +21,8 @@ from etcdmesos.etcd.members import (
     remote_client_url,
 )
 
+_NO_MEMBER_LIST = "cannot read from any member"
+
 
 @frozen(kw_only=True)
 class Voter:
@@ -213,5 +215,12 @@ def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], want
             "but the scheduler has not announced that cluster"
         )
     if answers.failures:
-        return f"no member can reach a quorum: {'; '.join(sorted(set(answers.failures)))}"
+        return f"{_NO_MEMBER_LIST}: {'; '.join(sorted(set(answers.failures)))}"
     return "it has no running member yet"
+
+
+def cluster_errors(why_not_found: str) -> str:
+    """Return the errors of members and schedulers in a NotFound's text, but not the master's."""
+    if why_not_found.startswith(_NO_MEMBER_LIST):
+        return why_not_found
+    return why_not_found.partition("its scheduler: ")[2]

@@ -35,7 +35,7 @@ from etcdmesos.cli.flags import to_config
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned, CommandFailed, Event
 from etcdmesos.config.certificates import admin_identity
-from etcdmesos.config.proxy import ProxyConfig, read_tls_identity
+from etcdmesos.config.proxy import ProxyConfig, read_tls_files
 from etcdmesos.config.target import target_access
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.units import iso
@@ -380,7 +380,7 @@ def certified(folder: Path, *, as_user: bool = False) -> list[str]:
 
 def read_by_proxy(arguments: list[str]) -> None:
     values = parse_flags(proxy.PROGRAM, "", proxy.FLAGS, ["-master=m:1", *arguments], {})
-    read_tls_identity(to_config(ProxyConfig, values))
+    read_tls_files(to_config(ProxyConfig, values))
 
 
 def test_a_proxy_with_a_certificate_that_its_front_does_not_take(tmp_path) -> None:

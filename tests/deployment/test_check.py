@@ -15,9 +15,10 @@ from urllib.request import urlopen
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.authority import new_authority
+from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.record import Origin, Record
 from tests import real_mesos, real_zookeeper
 from tests.cli.scheduler_setups import setup_of
@@ -186,6 +187,7 @@ def test_risks_are_warnings(config, tmp_path):
     expected = {
         "settings": "chmod o=",
         "certificates": "expires at",
+        "clients": "proxy.crt is not from this cluster's CA",
         "disks": "a reseed of a full database",
         "agents": "none for a spare",
         "backups": "set -backup-private-key-file",
@@ -193,6 +195,17 @@ def test_risks_are_warnings(config, tmp_path):
     }
     assert (having("warning", lines), having("FAILED", lines)) == (list(expected), [])
     assert all(text in lines[name] for name, text in expected.items())
+
+
+@pytest.mark.parametrize(("days", "outcome"), [(29, "warning"), (-0.01, "FAILED")])
+def test_client_certificates_in_the_folder_are_checked(config, tmp_path, days, outcome):
+    contents = client_contents("app", time.time(), days * DAY)
+    issued = Authority.read("ca.crt", "ca.key").issue(contents)
+    (tmp_path / "app.crt").write_bytes(issued.certificate)
+    lines = check(config)
+    assert having(outcome, lines) == ["clients"]
+    assert "app.crt expire" in lines["clients"]
+    assert "etcd-mesos-ctl client-cert" in lines["clients"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

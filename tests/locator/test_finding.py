@@ -202,6 +202,6 @@ def test_old_members_that_live_are_no_endpoints() -> None:
 
 def test_a_lost_quorum_outdates_nothing() -> None:
     """Members that answer for no quorum are kept: they may again in a moment."""
-    with pytest.raises(NotFound, match="no member can reach a quorum: a: timeout") as caught:
+    with pytest.raises(NotFound, match="cannot read from any member: a: timeout") as caught:
         choose_cluster(MemberResponses(failures=["a: timeout"]), current_id=ID, last_found_id=ID)
     assert not caught.value.outdated

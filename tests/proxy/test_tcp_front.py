@@ -12,7 +12,8 @@ import pytest
 from hyperframe.frame import DataFrame, SettingsFrame
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
-from etcdmesos.adapters.certificates.identity import Identity, last_usable, of_files
+from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.proxy.framing import GOAWAY
 from etcdmesos.adapters.proxy.tcp_front import TcpFront
 from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
@@ -55,7 +56,7 @@ class Network(ExitStack):
         self.front = TcpFront(
             self._events.put,
             listen=self.address,
-            identity=last_usable(of_files(*files, "member")) if tls else None,
+            identity=ClientFiles(*files, "member").identity if tls else None,
             max_connections=max_connections,
             wait_seconds=wait_seconds,
         )

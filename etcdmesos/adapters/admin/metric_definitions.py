@@ -1,36 +1,13 @@
-"""Defines every metric, for /metrics and for docs/reference/metrics.md.
+"""Defines the scheduler's metrics, for /metrics and for docs/reference/metrics.md.
 
 Alerts depend on the names and labels, so those never change.
 """
 
 from __future__ import annotations
 
-from attrs import frozen
+from etcdmesos.adapters.http.prometheus import Group, Metric
 
-PREFIX = "etcd_mesos_"
 _MEMBER = ("member", "hostname")
-
-
-@frozen
-class Metric:
-    name: str
-    """The name of its series, without PREFIX."""
-    help: str
-    labels: tuple[str, ...] = ()
-
-    @property
-    def type(self) -> str:
-        """The type follows from the name's suffix, by Prometheus' convention."""
-        return {"total": "counter", "info": "info"}.get(self.name.rpartition("_")[2], "gauge")
-
-
-@frozen(kw_only=True)
-class Group:
-    """A group is one section of the page."""
-
-    title: str
-    note: str = ""
-    metrics: tuple[Metric, ...]
 
 
 GROUPS = (
@@ -161,4 +138,3 @@ GROUPS = (
         ),
     ),
 )
-METRICS = {metric.name: metric for group in GROUPS for metric in group.metrics}

@@ -5,13 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from prometheus_client import CollectorRegistry, ProcessCollector
-from prometheus_client.core import Metric
-from prometheus_client.exposition import choose_encoder
-from prometheus_client.registry import Collector
-
 from etcdmesos.adapters.admin.event_log import EventLog
-from etcdmesos.adapters.admin.metric_definitions import METRICS, PREFIX
+from etcdmesos.adapters.admin.metric_definitions import GROUPS
+from etcdmesos.adapters.http.prometheus import Exporter, Sample
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.health.availability import availability
@@ -28,11 +24,8 @@ from etcdmesos.version import VERSION
 
 ROLES = ("leader", "standby", "suspended")
 
-Sample = tuple[str, float | None, *tuple[str, ...]]
-"""A sample has a metric's name, a value (None if it is unknown), and the values of the labels."""
 
-
-class Metrics(Collector):
+class Metrics(Exporter):
     """The metrics of one scheduler."""
 
     def __init__(
@@ -43,34 +36,14 @@ class Metrics(Collector):
         proxies: Callable[[], Sequence[SeenProxy]] = tuple,
     ) -> None:
         """`phases` are all that there are, so that each has a series from the start."""
+        super().__init__(GROUPS)
         self._snapshot = snapshot
         self._events = events
         self._phases = phases
         self._proxies = proxies
-        self._registry = CollectorRegistry()
-        self._registry.register(self)
-        # process_open_fds, process_resident_memory_bytes, process_start_time_seconds, …
-        ProcessCollector(registry=self._registry)
 
-    def page(self, accept: str) -> tuple[bytes, str]:
-        """(body, content type) for a scraper that accepts `accept`."""
-        encode, content_type = choose_encoder(accept)
-        return encode(self._registry), content_type
-
-    def describe(self) -> Iterator[Metric]:
-        """Nothing at registration: the registry would ask for everything once more."""
-        return iter(())
-
-    def collect(self) -> Iterator[Metric]:
-        """Yield the metrics of one snapshot."""
-        families = {name: _family(name) for name in METRICS}
-        for name, value, *label_values in self._samples(*self._snapshot()):
-            if value is not None:
-                labels = dict(zip(METRICS[name].labels, label_values, strict=True))
-                families[name].add_sample(PREFIX + name, labels, float(value))
-        yield from (family for family in families.values() if family.samples)
-
-    def _samples(self, model: Model, now: float) -> Iterator[Sample]:
+    def _samples(self) -> Iterator[Sample]:
+        model, now = self._snapshot()
         yield "build_info", 1, VERSION
         yield from _one_of("role", ROLES, report.role(model))
         yield from _one_of("phase", self._phases, model.phase)
@@ -83,11 +56,6 @@ class Metrics(Collector):
         yield from _change_log(model, now)
         yield from _checks(model)
         yield from _recoveries(model)
-
-
-def _family(name: str) -> Metric:
-    stem = name.removesuffix("_total").removesuffix("_info")
-    return Metric(PREFIX + stem, METRICS[name].help, METRICS[name].type)
 
 
 def _one_of(name: str, values: Sequence[str], current: str) -> Iterator[Sample]:

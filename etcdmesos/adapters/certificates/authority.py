@@ -172,6 +172,15 @@ class Authority:
         """When the first certificate of its chain expires, including the root (Unix time)."""
         return min(link.not_valid_after_utc for link in self._chain).timestamp()
 
+    def trusts_client(self, pem: bytes) -> bool:
+        """Return whether one of the trusted CAs has signed `pem`, which is not itself a CA."""
+        try:
+            certificate = x509.load_pem_x509_certificate(pem)
+        except ValueError:
+            return False
+        issuers = x509.load_pem_x509_certificates(self.certificates)
+        return not _may_sign(certificate) and any(_issued(ca, certificate) for ca in issuers)
+
     def issue(self, contents: CertificateContents) -> Issued:
         """A new key, and a certificate for it."""
         key = new_key()

@@ -186,19 +186,6 @@ def of_files(
     return tls_identity
 
 
-def last_usable(load: IdentityProvider) -> IdentityProvider:
-    """Like `load`, but keeps the previous identity while the files are only partly replaced."""
-    usable = load()
-
-    def current() -> Identity:
-        nonlocal usable
-        with suppress(BadUsage):
-            usable = load()
-        return usable
-
-    return current
-
-
 _reminded: dict[str, float] = {}
 """When what was said last: a client may ask who it is anew for each request that it has."""
 

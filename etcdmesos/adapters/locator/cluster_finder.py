@@ -33,7 +33,7 @@ MEMBER_TIMEOUT_SECONDS = 1.0
 
 _STATS_LIMITS = Limits(total=2.0)
 _MAX_STATS_BYTES = 4 * 1024 * 1024
-_SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
+SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
 _TASKS = "/tasks?framework_id={}&limit=10000"
 """The limit includes completed tasks, of which a master remembers 1000 by default."""
 
@@ -148,7 +148,7 @@ class _NetworkSources:
     def _frameworks_from_summary(self, name: str) -> Sequence[ListedFramework]:
         """Read far less than the whole state.  Raises NotThere if the master is too old for it."""
         frameworks = []
-        for framework in self.reader.read(_SUMMARY_PATHS, StateParser(name)).frameworks:
+        for framework in self.reader.read(SUMMARY_PATHS, StateParser(name)).frameworks:
             path = _TASKS.format(framework.id)
             tasks = self.reader.read((path, f"/master{path}"), TasksParser())
             if tasks.keys() - {framework.id}:

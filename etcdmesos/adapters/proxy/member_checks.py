@@ -11,9 +11,11 @@ import threading
 import time
 from collections.abc import Mapping
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from typing import Any
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.certificates.chain import client_expiry
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
 from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
 from etcdmesos.etcd.errors import is_access_denied
@@ -49,7 +51,7 @@ class MemberChecks(Functions):
         super().__init__(post, {CheckMember: self._check})
         self._identity = identity
         self._lock = threading.Lock()
-        self._idle: dict[Endpoint, tuple[_Probe, float]] = {}
+        self._idle: dict[Endpoint, tuple[Probe, float]] = {}
 
     def close(self) -> None:
         """Wait for the checks in progress, and close all connections."""
@@ -61,7 +63,7 @@ class MemberChecks(Functions):
         self._close_unused(_UNUSED)
         with self._lock:
             idle = self._idle.pop(endpoint, None)
-        probe = idle[0] if idle else _Probe(endpoint, self._identity)
+        probe = idle[0] if idle else Probe(endpoint, self._identity)
         condition, reason = probe.check()
         with self._lock:
             self._idle[endpoint] = probe, time.monotonic()
@@ -75,12 +77,13 @@ class MemberChecks(Functions):
                     probe.close()
 
 
-class _Probe:
+class Probe:
     """The connection to one member.  It is opened again after an error."""
 
     def __init__(self, endpoint: Endpoint, identity: IdentityProvider | None) -> None:
         self._endpoint = endpoint
         self._identity = identity
+        self._last_identity: Identity | None = None
         self._opened = ExitStack()
         self._http = http.client.HTTPConnection(*host_and_port(endpoint.url))
         self._http.auto_open = 0
@@ -95,6 +98,7 @@ class _Probe:
 
     def check(self) -> tuple[Condition, str]:
         """The member's condition, and the reason if it is not serving."""
+        self._close_if_certificate_is_outdated()
         reused = self._http.sock is not None
         try:
             return self._condition(), ""
@@ -109,6 +113,16 @@ class _Probe:
         except (ValueError, LookupError, TypeError):
             self.close()
             return Condition.DOWN, "the response is not from etcd"
+
+    def _close_if_certificate_is_outdated(self) -> None:
+        """An open connection outlives its certificate, and would pass while new clients fail."""
+        if self._identity is None or not self._endpoint.uses_tls:
+            return
+        identity = self._identity()
+        expired = client_expiry(identity) <= datetime.now(UTC).timestamp()
+        if expired or identity != self._last_identity:
+            self.close()
+        self._last_identity = identity
 
     def _condition(self) -> Condition:
         url, limits = self._endpoint.url, Limits(total=TIMEOUT)

@@ -5,17 +5,16 @@ from __future__ import annotations
 import time
 from contextlib import ExitStack, closing
 
-from etcdmesos.adapters.certificates.identity import last_usable
-from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, FinderPort
+from etcdmesos.adapters.locator.cluster_finder import FinderPort
 from etcdmesos.adapters.processes.front import LOG_FILE
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.config.master import MasterAccess
-from etcdmesos.config.proxy import ProxyConfig, read_tls_identity, warnings
+from etcdmesos.config.proxy import ProxyConfig, cluster_finder, find_etcd, read_tls_files, warnings
 from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.proxy import fronts
-from etcdmesos.daemons.proxy.step_log import log, log_step
-from etcdmesos.locator.finder import Wanted
+from etcdmesos.daemons.proxy.monitor import Monitor
+from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import Model, Settings, StopAsked
 from etcdmesos.statemachine.ports import NoRecord, Post
@@ -44,8 +43,8 @@ class Proxy(Daemon):
         self._locator = locator
         self._checks = checks
         self._access = MasterAccess.read(config)
-        self._tls_identity = read_tls_identity(config)
-        self._etcd = fronts.find_etcd(config)
+        self._files = read_tls_files(config)
+        self._etcd = find_etcd(config)
         self._front = fronts.describe(config, self._etcd)
 
     def _start(self, resources: ExitStack) -> Runtime[Model, None]:
@@ -53,12 +52,14 @@ class Proxy(Daemon):
         fronts.check_address(config)
         for warning in warnings(config):
             log.warning(warning)
+        model = Model(settings=Settings(front=front))
+        monitor = Monitor(model, self._files)
         runtime: Runtime[Model, None] = Runtime(
             step=Controller().step,
-            model=Model(settings=Settings(front=front)),
+            model=model,
             store=NoRecord(),
             clock=time.monotonic,
-            on_step=log_step,
+            on_step=monitor.on_step,
         )
         resources.callback(runtime.close)
         details = {
@@ -67,9 +68,7 @@ class Proxy(Daemon):
             "front": front.kind.value,
             "listen": front.listen,
         }
-        identity = None
-        if self._tls_identity is not None and config.cert_file:
-            identity = last_usable(self._tls_identity)
+        identity = self._files.identity if self._files and config.cert_file else None
         if self._etcd is None:
             runtime.attach(fronts.tcp_front(runtime.post, config, identity))
         else:
@@ -81,6 +80,8 @@ class Proxy(Daemon):
             details["front_log"] = str(folder / LOG_FILE)
         attach(runtime, self._checks, MemberChecks(runtime.post, identity))
         attach(runtime, self._locator, self._mesos_locator(runtime.post, resources))
+        if config.metrics_address:
+            monitor.serve(config.metrics_address, config.framework, resources)
         log.info("started", extra=details)
         return runtime
 
@@ -91,16 +92,6 @@ class Proxy(Daemon):
         """Return the port that finds the cluster through its scheduler and the Mesos master."""
         config, access = self._config, self._access
         sessions = resources.enter_context(closing(access.sessions()))
-        finder = ClusterFinder(
-            Wanted(
-                cluster_name=config.cluster_name,
-                framework_name=config.framework,
-                admin_urls=config.admin_urls,
-            ),
-            resources.enter_context(closing(access.detector(sessions))),
-            credentials=access.credentials,
-            tls_identity=self._tls_identity,
-            mesos_tls_identity=access.tls_identity,
-            tls_passthrough=self._etcd is None and not config.cert_file,
-        )
+        detector = resources.enter_context(closing(access.detector(sessions)))
+        finder = cluster_finder(config, access, detector, self._files, self._etcd)
         return FinderPort(post, finder)

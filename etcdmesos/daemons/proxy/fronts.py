@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import socket
-import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.http.connection import MOST_CONNECTIONS
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
@@ -25,19 +25,6 @@ from etcdmesos.statemachine.step import Event
 
 ANY_ADDRESS = ("0.0.0.0", "::", "[::]")  # noqa: S104 - only compared
 V2_PROXY_UNTIL = (3, 6)
-
-
-def find_etcd(config: ProxyConfig) -> Path | None:
-    """Return the binary that runs the front, or None for the tcp front.  Raises BadUsage."""
-    if config.front_kind is FrontKind.TCP:
-        return None
-    beside = Path(sys.argv[0]).resolve().parent
-    try:
-        return programs.binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
-    except BadUsage as error:
-        if config.front or config.etcd_bin:
-            raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
-        return None
 
 
 def describe(config: ProxyConfig, etcd: Path | None) -> Front:
@@ -89,7 +76,9 @@ def tcp_front(
     post: Post[Event], config: ProxyConfig, identity: IdentityProvider | None
 ) -> TcpFront:
     """Start to listen.  Raises BadUsage and Unavailable."""
-    allowed = min(config.max_connections, connection_limit())
+    # A client needs two files, and a connection to the metrics port needs one.
+    reserved = MOST_CONNECTIONS // 2 if config.metrics_address else 0
+    allowed = min(config.max_connections, max(1, connection_limit() - reserved))
     if allowed < config.max_connections:
         log.warning("the limit on open files allows only %d connections: raise it", allowed)
     with _listen_errors(*config.listen):

@@ -1,0 +1,84 @@
+"""Reads a proxy's TLS files while operators replace them, and explains what is wrong with them.
+
+Every explanation begins with the file's path, and ends with the remedy.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+
+from etcdmesos.adapters.certificates.chain import client_expiry
+from etcdmesos.adapters.certificates.identity import Identity, common_name, of_files, validity
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso
+
+RENEW = "renew it with etcd-mesos-ctl client-cert"
+_COPY_CA = "copy the cluster's current CA certificate from a scheduler's machine"
+_COPY_AGAIN = "copy the TLS files again, and make them readable for the proxy's user"
+_UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
+_REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
+
+
+class ClientFiles:
+    """A CA's certificate, and optionally a client certificate and its key.  It is thread-safe."""
+
+    def __init__(self, ca_file: str, cert_file: str, key_file: str, server_name: str = "") -> None:
+        """Read the files.  Raises BadUsage, but not for an expired certificate."""
+        self._ca_file = ca_file
+        self._cert_file = cert_file
+        self._usable = Identity(authorities=b"")
+        try:
+            self._read = of_files(ca_file, cert_file, key_file, server_name)
+        except BadUsage as error:
+            raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
+        self._reload()
+
+    def identity(self) -> Identity:
+        """Return the files' identity, or the previous one while they are only partly replaced."""
+        with suppress(BadUsage):
+            self._reload()
+        return self._usable
+
+    def problem(self, at: float) -> str:
+        """Return why the files cannot be used at the Unix time `at`, or ""."""
+        try:
+            self._reload()
+        except BadUsage as error:
+            return str(error)
+        identity = self._usable
+        if (ca_until := client_expiry(Identity(authorities=identity.authorities))) <= at:
+            return f"{self._ca_file}: expired at {iso(ca_until)}; {_COPY_CA}"
+        if not identity.certificate:
+            return ""
+        since, until = validity(identity.certificate)
+        if until <= at:
+            return f"{self._cert_file}: expired at {iso(until)}; {RENEW}"
+        if at < since:
+            return f"{self._cert_file}: is not valid before {iso(since)}; check the clocks"
+        return ""
+
+    def cause_of(self, connection_errors: str) -> str:
+        """Return which file explains these errors of connections to the cluster, or "".
+
+        The files alone cannot show this: all three may belong to another cluster, and members may
+        trust more CAs than the CA file has.
+        """
+        if _UNKNOWN_ISSUER.search(connection_errors):
+            return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA}"
+        if self._cert_file and _REJECTED.search(connection_errors):
+            return f"{self._cert_file}: the members reject it; {RENEW}, using this cluster's CA"
+        return ""
+
+    def _reload(self) -> None:
+        """Use the files' current content.  Raises BadUsage if that is not possible."""
+        try:
+            identity = self._read()
+        except BadUsage as error:
+            raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
+        if identity != self._usable and identity.certificate and (user := common_name(identity)):
+            raise BadUsage(
+                f"{self._cert_file}: names the etcd user {user}, which the proxy does not "
+                "support: create a certificate without -as-user"
+            )
+        self._usable = identity

@@ -1,0 +1,71 @@
+"""Keeps a proxy's status for its metrics port, and logs the problems with its TLS files."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from datetime import UTC, datetime
+
+from attrs import evolve
+
+from etcdmesos.adapters.certificates.chain import client_expiry
+from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.adapters.http.server import HttpServer
+from etcdmesos.adapters.proxy.metrics import application
+from etcdmesos.daemons.proxy.step_log import log, log_step
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.locator.choice import cluster_errors
+from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, Model
+from etcdmesos.proxy.status import Status
+from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.units import iso
+
+
+class Monitor:
+    """Follows the steps of one proxy."""
+
+    def __init__(self, model: Model, files: ClientFiles | None) -> None:
+        self._files = files
+        self._status = Status(model=model)
+        self._rejection = ""
+        """The file that explains why lookups fail, with the remedy."""
+        self._inspect_files()
+
+    def on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
+        """Log the step.  After each lookup, inspect the TLS files."""
+        self._status = evolve(self._status, model=step.model)
+        if isinstance(event, ClusterFound | ClusterNotFound):
+            self._inspect_files()
+        log_step(event, before, step)
+
+    def serve(self, address: tuple[str, int], framework: str, resources: ExitStack) -> None:
+        """Open the metrics port.  A failure is only logged, as applications do not need it."""
+        server = HttpServer(application(lambda: self._status, framework), *address)
+        try:
+            server.start()
+        except EtcdMesosError as error:
+            remedy = "correct -listen-metrics-urls, and restart the proxy"
+            log.warning("running without metrics", extra={"why": str(error), "remedy": remedy})
+        else:
+            resources.callback(server.close)
+
+    def _inspect_files(self) -> None:
+        files = self._files
+        if files is None:
+            return
+        old = self._status
+        failure = old.model.lookup_failure
+        expiry = client_expiry(files.identity())
+        renewed = old.certificate_expiry not in (None, expiry)
+        problem = files.problem(datetime.now(UTC).timestamp())
+        # After a renewal, the failure may be that of a lookup with the previous files.
+        if problem or renewed or not failure:
+            self._rejection = ""
+        else:
+            # A member's TLS alert is often lost when it resets the connection, so remember it.
+            self._rejection = files.cause_of(cluster_errors(failure)) or self._rejection
+        problem = problem or self._rejection
+        self._status = evolve(old, certificate_expiry=expiry, certificate_problem=problem)
+        if problem and problem != old.certificate_problem:
+            log.error("cannot use a TLS file", extra={"why": problem})
+        elif not problem and (renewed or old.certificate_problem):
+            log.info("loaded the TLS files", extra={"valid_until": iso(expiry)})

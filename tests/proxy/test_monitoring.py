@@ -1,0 +1,201 @@
+"""What operators see of a proxy from `init`: its port, its log and `check`, with real etcd."""
+
+import shutil
+import socket
+import time
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.certificates.authority import Authority
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.http.client import Limits, request
+from etcdmesos.certificates.contents import DAY, client_contents, members_name
+from etcdmesos.cli import config_file, ctl, flags, proxy_flags
+from etcdmesos.daemons.proxy import Proxy, ProxyConfig
+from etcdmesos.errors import BadUsage
+from tests.adapters.etcd.test_watch import secured
+from tests.adapters.locator.servers import TASKS, Server, master, task
+from tests.authorities import Ca
+from tests.deployment.commands import AS_ME, check, having, init
+from tests.free_ports import free_port
+from tests.locator.make import stats
+from tests.process_state import leaves_no_trace
+from tests.real_etcd import PATIENCE, binary
+from tests.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
+TLS_FILES = ("ca.crt", "proxy.crt", "proxy.key")
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    """Return the folder from `init` of a cluster that has one member."""
+    folder = tmp_path_factory.mktemp("shop")
+    with (
+        closing(Server({})) as scheduler,
+        closing(master([], webui=f"http://{scheduler.address}")) as mesos,
+    ):
+        backups = f"-backup-url=file://{folder}/backups"
+        init(folder, "-cluster-name=c", f"-master={mesos.address}", backups, AS_ME)
+        names = f"-serves=127.0.0.1,{members_name('etcd-c')}"
+        config = f"-config={folder}/scheduler.yaml"
+        ctl.run(["client-cert", "m", names, config, f"-into={folder}"], {})
+        with secured("3.5.30", folder, folder) as etcd:
+            status = Gateway(etcd.url, PATIENCE, tls_identity=etcd.tls_identity).status()
+            members = [{"clientURL": etcd.url}]
+            scheduler.bodies["/stats"] = stats(cluster_id=status.cluster_id, members=members)
+            mesos.bodies[TASKS] = {"tasks": [task(1, etcd.url)]}
+            yield folder, scheduler
+
+
+class Machine:
+    """An application's machine.  The current folder has only the proxy's files."""
+
+    def __init__(self, folder, scheduler):
+        self.origin = folder
+        self.scheduler = scheduler
+        self.copy("proxy.yaml", *TLS_FILES)
+        self.from_init = flags.to_config(
+            ProxyConfig,
+            flags.values_of(proxy_flags.FLAGS, config_file.read(proxy_flags.FLAGS, "proxy.yaml")),
+        )
+        self.config = evolve(
+            self.from_init,
+            listen_client_urls=f"http://127.0.0.1:{free_port()}",
+            listen_metrics_urls=f"http://127.0.0.1:{free_port()}",
+        )
+
+    def copy(self, *names):
+        for name in names:
+            shutil.copy(self.origin / name, name)
+
+    def issue(self, seconds=90 * DAY, authority=None, **options):
+        authority = authority or Authority.read(f"{self.origin}/ca.crt", f"{self.origin}/ca.key")
+        issued = authority.issue(client_contents("proxy", time.time(), seconds, **options))
+        Path("proxy.crt").write_bytes(issued.certificate)
+        Path("proxy.key").write_bytes(issued.key)
+
+    def get(self, path):
+        url = self.config.listen_metrics_urls + path
+        with request("GET", url, limits=Limits(total=LIMIT)) as response:
+            return response.status, response.body(1 << 20).decode()
+
+    def wait_for_metrics(self, **values):
+        lines = {f"etcd_mesos_proxy_{name} {value:.1f}" for name, value in values.items()}
+        until(lambda: lines <= set(self.get("/metrics")[1].splitlines()), str(values))
+
+    def serves(self):
+        with suppress(GatewayError):
+            return Gateway(self.config.listen_client_urls, PATIENCE).status()
+
+    def check(self, *arguments):
+        return check(
+            "-config=proxy.yaml",
+            f"-listen-client-urls={self.config.listen_client_urls}",
+            f"-listen-metrics-urls={self.config.listen_metrics_urls}",
+            *arguments,
+        )
+
+
+@pytest.fixture
+def machine(shop, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Machine(*shop)
+
+
+def other_ca(folder, seconds=100 * DAY):
+    ca = Ca("other")
+    return ca.install(Path(folder), ca.certificate(time.time() + seconds))
+
+
+@pytest.mark.parametrize("front", ["tcp", "grpc-proxy"])
+def test_both_kinds_of_front_report_their_health(machine, front):
+    config = evolve(machine.config, front=front, etcd_bin=str(binary("3.5.30")))
+    with leaves_no_trace(), Proxy(config):
+        until(lambda: machine.get("/health") == (200, "the proxy is serving\n"))
+        assert "a proxy of this cluster is running" in machine.check()["ports"]
+
+
+def test_only_init_configures_a_port_and_a_busy_one_does_not_stop_the_proxy(machine, caplog):
+    assert machine.from_init.metrics_address == ("0.0.0.0", 9379)
+    assert ProxyConfig(master="m:5050").metrics_address is None
+    with socket.create_server(machine.config.metrics_address):
+        assert "would run without metrics" in machine.check()["ports"]
+        with Proxy(machine.config):
+            until(machine.serves)
+    assert "running without metrics" in caplog.text
+
+
+DAMAGE = {
+    # What happens to the files, the error, and the members that a running proxy can still use.
+    "expires": (lambda machine: machine.issue(3), "proxy.crt: expired at", 0),
+    "missing": (lambda _: Path("proxy.key").unlink(), "proxy.key: No such file", 1),
+    "mismatched": (
+        lambda machine: shutil.copy(machine.origin / "m.key", "proxy.key"),
+        "proxy.key: does not match",
+        1,
+    ),
+    "as_user": (lambda machine: machine.issue(as_user=True), "without -as-user", 1),
+    "foreign": (
+        lambda machine: machine.issue(authority=other_ca("other")),
+        "proxy.crt: the members reject it; renew it",
+        0,
+    ),
+    "all_foreign": (
+        lambda machine: machine.issue(authority=other_ca(".")),
+        "ca.crt: is not the CA of this cluster; copy",
+        0,
+    ),
+    "ca_expired": (lambda _: other_ca(".", -DAY), "ca.crt: expired at", 0),
+}
+
+
+@pytest.mark.parametrize("name", DAMAGE)
+def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine, caplog, name):
+    damage, message, usable = DAMAGE[name]
+    caplog.set_level("INFO")
+
+    def logged(level):
+        return str([getattr(line, "why", "") for line in caplog.records if line.levelname == level])
+
+    with Proxy(machine.config):
+        machine.wait_for_metrics(usable_members=1, certificate_usable=1)
+        damage(machine)
+        until(lambda: message in logged("ERROR"), message)
+        machine.wait_for_metrics(usable_members=usable, certificate_usable=0)
+        if usable:
+            until(machine.serves)
+        else:
+            status, reason = machine.get("/healthz")
+            assert status == 503
+            assert message in reason
+        lines = machine.check()
+        assert any(message in lines[failed] for failed in having("FAILED", lines))
+        machine.copy(*TLS_FILES)
+        machine.wait_for_metrics(usable_members=1, certificate_usable=1)
+        until(machine.serves)
+    assert "loaded the TLS files" in caplog.text
+    assert "quorum" not in logged("INFO")
+
+
+def test_check_tests_each_step_to_a_member(machine, monkeypatch):
+    until(lambda: len(having("ok", machine.check())) == 7, "all checks pass")
+    for flag in (f"-master=127.0.0.1:{free_port()}", "-framework-name=other"):
+        lines = machine.check(flag)
+        assert having("FAILED", lines) == ["master"]
+        assert having("skipped", lines) == ["scheduler", "members"]
+    with pytest.raises(BadUsage, match="-cluster-size is only for a scheduler"):
+        machine.check("-cluster-size=3")
+    machine.issue(29 * DAY)
+    assert having("warning", machine.check()) == ["certificates"]
+
+    gone = [{"clientURL": f"https://127.0.0.1:{free_port()}"}]
+    monkeypatch.setitem(machine.scheduler.bodies["/stats"], "members", gone)
+    assert "connection refused.  Remedy" in machine.check()["members"]
+    monkeypatch.delitem(machine.scheduler.bodies, "/stats")
+    until(lambda: having("FAILED", machine.check()) == ["scheduler"])
+    with Proxy(machine.config):
+        machine.wait_for_metrics(usable_members=1, scheduler_reachable=0)
