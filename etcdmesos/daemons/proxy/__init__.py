@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from contextlib import ExitStack, closing
+from functools import partial
 
 from etcdmesos.adapters.locator.cluster_finder import FinderPort
 from etcdmesos.adapters.processes.front import LOG_FILE
@@ -14,6 +15,7 @@ from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.proxy import fronts
 from etcdmesos.daemons.proxy.monitor import Monitor
+from etcdmesos.daemons.proxy.report import report_headers
 from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import Model, Settings, StopAsked
@@ -93,5 +95,6 @@ class Proxy(Daemon):
         config, access = self._config, self._access
         sessions = resources.enter_context(closing(access.sessions()))
         detector = resources.enter_context(closing(access.detector(sessions)))
-        finder = cluster_finder(config, access, detector, self._files, self._etcd)
+        headers = partial(report_headers, config.framework, self._front.listen, self._files)
+        finder = cluster_finder(config, access, detector, self._files, self._etcd, headers)
         return FinderPort(post, finder)

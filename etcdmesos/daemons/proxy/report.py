@@ -1,0 +1,22 @@
+"""Builds the report that the proxy sends with each request to its scheduler."""
+
+from __future__ import annotations
+
+import socket
+
+from etcdmesos.adapters.certificates.chain import client_expiry
+from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.protocol.proxy_report import HEADER, ProxyReport, as_word, encode
+from etcdmesos.version import VERSION
+
+
+def report_headers(framework: str, listen: str, files: ClientFiles | None) -> dict[str, str]:
+    """Return the headers for one GET /stats, with the expiry of the certificates now in use."""
+    report = ProxyReport(
+        framework=framework,
+        host=as_word(socket.gethostname()),
+        listen=as_word(listen),
+        version=VERSION,
+        certificate_expiry=client_expiry(files.identity()) if files else None,
+    )
+    return {HEADER: encode(report)}
