@@ -86,11 +86,13 @@ def _normalized(word: str) -> str:
 
 
 def _present(status: Mapping[str, Any], known: tuple[Entry, ...]) -> list[Entry]:
-    """The present phase and each reason, with its details."""
+    """The present phase and each reason and finding, with its details."""
     advice = {(entry.kind, entry.name): entry for entry in known}
     finding = {item["reason"]: item["name"] for item in status["findings"]}
     entries = [advice["phase", status["phase"]]]
-    for reason in status["reasons"]:
+    codes = {reason["reason"] for reason in status["reasons"]}
+    other_findings = [item for item in status["findings"] if item["reason"] not in codes]
+    for reason in (*status["reasons"], *other_findings):
         code = reason["reason"]
         entry = advice.get(("finding", finding.get(code, "")), advice.get(("reason", code)))
         about = (entry.do, entry.steps) if entry else ()

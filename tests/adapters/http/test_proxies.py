@@ -82,6 +82,8 @@ def test_the_finding_lasts_from_30_days_before_the_expiry_until_the_renewal(
         text = status_text(capsys, admin)
         assert f"app-1 (127.0.0.1), version 0.1.0, certificate {words} {expiry}" in text
         assert text.count("proxy_certificate: ") == len(reasons)
+        ctl.run([f"-admin={admin.address}", "explain"], {})
+        assert capsys.readouterr().out.count("lists the proxies") == len(reasons)
 
         send(admin, proxy_header(certificate_expiry=now + 365 * DAY))
         assert (hosts(admin), get(admin)["findings"]) == (["app-1"], [])
