@@ -13,7 +13,8 @@ from urllib.parse import urlsplit
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.client import NoAddress, client_of, etcd3, grpc
+from etcdmesos.adapters.etcd.client import NoAddress, _speak_through, client_of, etcd3, grpc
+from etcdmesos.adapters.etcd.interceptors import Login
 from tests.chaos import copies
 from tests.chaos.checker import LEASED, Answer, Change, Excerpt, Lease
 from tests.chaos.corruption import FLIPPED
@@ -42,8 +43,15 @@ class Access:
         return client_of([url], PATIENCE, *self.user, tls_identity=self.tls_identity)
 
 
+class KeptLogin(Login):
+    """Keeps its token until etcd refuses it, as etcd's Go client and Patroni do."""
+
+    def _forget(self, token: str) -> None:
+        """Keep the token after a timeout too."""
+
+
 class Client(threading.Thread):
-    """Does what `use` says through one member at a time, until that fails it."""
+    """Runs `use` through one member at a time, and takes its token along to the next member."""
 
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         """`pause`: seconds from an answer to the next request."""
@@ -52,6 +60,11 @@ class Client(threading.Thread):
         self._access = access
         self._random = random.Random(f"{seed}/{name}")
         self._stopped = threading.Event()
+        self._login: KeptLogin | None = None
+        self._auth_stub: Any = None
+        self.served_at = 0.0
+        """When etcd last served this client."""
+        self.last_error = ""
         self.start()
 
     def stop(self) -> None:
@@ -60,12 +73,28 @@ class Client(threading.Thread):
         self.join()
 
     def run(self) -> None:
+        anonymous = evolve(self._access, user=("", ""))
         while not self._stopped.wait(self._pause):
-            with (
-                suppress(grpc.RpcError, NoAddress),
-                self._access.at(self._random.choice(self._access.urls())) as etcd,
-            ):
-                self.use(etcd)
+            try:
+                with anonymous.at(self._random.choice(self._access.urls())) as etcd:
+                    if self._access != anonymous:
+                        self._attach_token(etcd)
+                    self.use(etcd)
+            except grpc.RpcError as error:
+                self.last_error = error.details()
+            except NoAddress as error:
+                self.last_error = str(error)
+
+    def _attach_token(self, etcd: Any) -> None:
+        """Make a new connection send this client's token.  Raises grpc.RpcError."""
+        self._auth_stub = rpc.AuthStub(etcd.channel)
+        self._login = self._login or KeptLogin(self._authenticate)
+        _speak_through(etcd, grpc.intercept_channel(etcd.channel, self._login))
+
+    def _authenticate(self) -> str:
+        name, password = self._access.user
+        request = rpc.AuthenticateRequest(name=name, password=password)
+        return str(self._auth_stub.Authenticate(request, timeout=PATIENCE).token)
 
     def use(self, etcd: Any) -> None:
         """Raises grpc.RpcError where there is no answer."""
@@ -96,6 +125,7 @@ class Asking(Client):
             key=asked.key.encode(), **more
         )
         said = ask(request, timeout=PATIENCE)
+        self.served_at = time.monotonic()
         value = asked.value
         if not asked.write and said.kvs:
             value = said.kvs[0].value.decode()
@@ -134,6 +164,7 @@ class Leasing(Asking):
 
     def _keep(self, said: Any, key: str, begun: float) -> None:
         cluster = said.header.cluster_id
+        self.served_at = time.monotonic()
         self.leases[cluster, key] = Lease(cluster, key, said.TTL, begun)
 
     def _renewed(self, etcd: Any, lease: int) -> Any:
@@ -169,6 +200,8 @@ class Watching(Client):
                 self.compacted[batch.cluster] = batch.revision
             self.histories.setdefault(batch.cluster, []).extend(batch.changes)
             self.seen[batch.cluster] = batch.revision
+            if batch.changes:
+                self.served_at = time.monotonic()
 
 
 class Compacting(Client):
@@ -297,6 +330,12 @@ def hash_of(etcd: Any, revision: int) -> int:
     asked = rpc.HashKVRequest(revision=revision)
     found: int = etcd.maintenancestub.HashKV(asked, timeout=PATIENCE).hash
     return found
+
+
+def advance_raft_index(etcd: Any, entries: int) -> None:
+    """Commit raft entries that create no revision."""
+    for _ in range(entries):
+        etcd.kvstub.DeleteRange(rpc.DeleteRangeRequest(key=b"missing"), timeout=PATIENCE)
 
 
 def enable_users(etcd: Any, name: str, password: str) -> None:

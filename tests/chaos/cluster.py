@@ -19,7 +19,7 @@ from attrs import define, evolve, field, frozen
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import grpc
 from tests.chaos import record
-from tests.chaos.clients import Access, enable_users, newest, voters_of
+from tests.chaos.clients import Access, advance_raft_index, enable_users, newest, voters_of
 from tests.chaos.corruption import Corruption
 from tests.chaos.hosts import Machines, machines
 from tests.chaos.losses import Truth
@@ -69,7 +69,7 @@ class Kind:
 
 
 class Unhealed(Exception):
-    """The cluster did not become healthy in time."""
+    """The cluster or its clients did not recover in time."""
 
 
 @define(eq=False)
@@ -305,6 +305,8 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
         made.old_records.append(record.copy(servers))
         if kind.users:
             with evolve(made.access, user=("", "")).at(made.urls()[0]) as etcd:
+                # Tokens then name an index that a new cluster does not soon reach by itself.
+                advance_raft_index(etcd, 1000)
                 enable_users(etcd, *ROOT)
             # Backups need a token, which schedulers get with their next probe.
             made.wait(5.0)

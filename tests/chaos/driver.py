@@ -85,8 +85,10 @@ class Run:
         ):
             evidence: object = None
             try:
-                self._strike(made, seconds)
+                those.check_served()  # every client has its token before the first fault
+                self._strike(made, those, seconds)
                 made.settle()
+                those.check_served()
                 those.stop()
                 evidence = self._judge(made, those)
             except Unhealed as unhealed:
@@ -99,7 +101,7 @@ class Run:
         self.requests = len(answers)
         self.unanswered = len([1 for answer in answers if not answer.revision])
 
-    def _strike(self, made: Cluster, seconds: float) -> None:
+    def _strike(self, made: Cluster, those: Clients, seconds: float) -> None:
         """One fault after the other.  After one that took long, the next ones follow at once,
         until they are on schedule again."""
         began = due = time.monotonic()
@@ -111,6 +113,7 @@ class Run:
             print(f"{time.monotonic() - began:6.1f} s  ", end="")
             Faults(made, random.Random(f"{self.seed}/{self.faults}")).strike(*names)
             print(flush=True)
+            those.check_served()
             due += self.every
             made.wait(due - time.monotonic())
 

@@ -20,8 +20,11 @@ from tests.chaos.clients import (
     leased,
     newest,
 )
-from tests.chaos.cluster import Cluster
+from tests.chaos.cluster import Cluster, Unhealed
 from tests.end_to_end.proxies import proxy
+
+SERVED_WITHIN = 60.0
+"""Seconds in which a healthy cluster must serve every client."""
 
 
 @define(eq=False)
@@ -36,6 +39,23 @@ class Clients:
     def stop(self) -> None:
         for one in (self.compacting, *self.asking):
             one.stop()
+
+    def check_served(self) -> None:
+        """Wait until every client is served again, or until the cluster is not healthy.
+
+        Raises Unhealed if a client hangs although the cluster stays healthy.
+        """
+        since = time.monotonic()
+        while self.cluster.said().get("phase") == "healthy":
+            waiting = [c for c in (*self.asking, *self.watching) if c.served_at < since]
+            if not waiting:
+                return
+            if time.monotonic() > since + SERVED_WITHIN:
+                names = ", ".join(f"{client.name} ({client.last_error})" for client in waiting)
+                raise Unhealed(
+                    f"clients hang for {SERVED_WITHIN:g} s on a healthy cluster: {names}"
+                )
+            self.cluster.wait(0.2)
 
     def answers(self) -> list[Answer]:
         return [answer for one in self.asking for answer in one.answers]
