@@ -74,7 +74,7 @@ groups:
           runbook_url: docs/guide/runbooks.md#etcddatamaybemissing
       - alert: EtcdNobodyActs
         expr: sum by (job) (etcd_mesos_role{role="leader"}) == 0
-          or sum by (job) (up{job=~"etcd-.*",job!~".*-members"}) == 0
+          or sum by (job) (up{job=~"etcd-.*",job!~".*-members|etcd-.+-proxies"}) == 0
         for: 2m
         labels: {severity: page}
         annotations:
@@ -272,3 +272,44 @@ groups:
           action: "set `-etcd-bin` to a compatible version.
             Runbook: `etcd-mesos-ctl explain EtcdOfAnotherVersion`"
           runbook_url: docs/guide/runbooks.md#etcdofanotherversion
+
+      # Proxies.  The label `instance` says which one.
+      - alert: EtcdProxyHasNoMember
+        expr: min by (job, instance) (etcd_mesos_proxy_usable_members) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: a proxy has no member to use, so its clients cannot write"
+          action: "run `etcd-mesos-ctl check -config=proxy.yaml` on its machine.
+            Runbook: `etcd-mesos-ctl explain EtcdProxyHasNoMember`"
+          runbook_url: docs/guide/runbooks.md#etcdproxyhasnomember
+      - alert: EtcdProxyDown
+        expr: min by (job, instance) (up{job=~"etcd-.+-proxies"}) == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: a proxy does not respond, so its clients may be unable to write"
+          action: "check that it is running, and read its log.
+            Runbook: `etcd-mesos-ctl explain EtcdProxyDown`"
+          runbook_url: docs/guide/runbooks.md#etcdproxydown
+      # The finding also covers proxies that Prometheus does not scrape.
+      - alert: EtcdProxyNeedsCertificate
+        expr: min by (job, instance) (etcd_mesos_proxy_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+          or min by (job, instance) (etcd_mesos_proxy_certificate_usable) == 0
+          or max by (job) (etcd_mesos_findings{name="proxy_certificate"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a proxy has a certificate that expires within 30 days, or that it cannot use"
+          action: "run `etcd-mesos-ctl check -config=proxy.yaml` on its machine, and renew the certificate.
+            Runbook: `etcd-mesos-ctl explain EtcdProxyNeedsCertificate`"
+          runbook_url: docs/guide/runbooks.md#etcdproxyneedscertificate
+      - alert: EtcdProxyCannotReachScheduler
+        expr: min by (job, instance) (etcd_mesos_proxy_scheduler_reachable) == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a proxy cannot reach the scheduler, so it may not follow a reseed or restore"
+          action: "run `etcd-mesos-ctl check -config=proxy.yaml` on its machine.
+            Runbook: `etcd-mesos-ctl explain EtcdProxyCannotReachScheduler`"
+          runbook_url: docs/guide/runbooks.md#etcdproxycannotreachscheduler

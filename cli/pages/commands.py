@@ -63,6 +63,8 @@ def _commands(tables: FlagTables) -> Iterator[str]:
             yield from _flags(_heading(command), flags, tables)
             if any(flag.hidden for flag in flags):
                 yield f"{_SCHEDULER_FLAGS}."
+            if command.name == "check":
+                yield "For a proxy, it accepts all flags of [etcd-mesos-proxy](#etcd-mesos-proxy)."
 
 
 def _command_row(command: Command) -> tuple[str, str]:

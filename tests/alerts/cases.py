@@ -7,6 +7,8 @@ from functools import cache, partial
 
 from attrs import evolve, frozen
 
+from etcdmesos.cluster.status.proxies import SeenProxy
+from etcdmesos.protocol.proxy_report import ProxyReport
 from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.faults.corruption import DataDiffers
 from etcdmesos.simulation.faults.etcds import SpaceAlarm
@@ -91,13 +93,13 @@ def _scrape_world(world: World, disturb, minutes: int, wanted: tuple[str, str]) 
     return Job(scrapes=scrapes, start=UNIX_START + start, interval=interval)
 
 
-def story(name, directives, verdict, phase, *, pages="", tickets="", minutes=6):
+def story(name, directives, verdict, phase, *, pages="", tickets="", minutes=6, proxies=()):
     """Add a case in which the scheduler stays in the state that `directives` lead to."""
 
     def scrape() -> Job:
         stage = Stage()
         stage.play(directives)
-        page = metrics_page(stage.model, stage.now)
+        page = metrics_page(stage.model, stage.now, *proxies)
         return Job.unchanging(page, stage.model.unix_time(stage.now), minutes)
 
     CASES[name] = Case(scrape=scrape, verdict=verdict, phase=phase, pages=pages, tickets=tickets)
@@ -299,6 +301,13 @@ finding("slow_disk", opening("slow_disk", 2), tickets="EtcdSlowDisk")
 finding("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
 finding("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
 finding("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")
+EXPIRED = ProxyReport(framework="etcd-c", host="a", listen="a:1", version="1", certificate_expiry=1)
+finding(
+    "proxy_certificate",
+    opening("slow_disk", 1),
+    tickets="EtcdProxyNeedsCertificate",
+    proxies=[SeenProxy(report=EXPIRED, address="10.0.0.7")],
+)
 
 
 @simulated("healthy", "healthy", tickets="EtcdCertificatesEnd", tls=True)

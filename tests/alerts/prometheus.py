@@ -15,14 +15,16 @@ from prometheus_client.parser import text_string_to_metric_families
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.proxies import SeenProxy
 from tests.adapters.http.test_metrics import PHASES
 from tests.fetching import PROJECT, server_folder
 
 RULE_FILE = PROJECT / "docs" / "alerts.yaml"
 
 
-def metrics_page(model: Model, now: float) -> str:
-    return Metrics(lambda: (model, now), EventLog(), PHASES).page("text/plain")[0].decode()
+def metrics_page(model: Model, now: float, *proxies: SeenProxy) -> str:
+    metrics = Metrics(lambda: (model, now), EventLog(), PHASES, lambda: proxies)
+    return metrics.page("text/plain")[0].decode()
 
 
 @frozen(kw_only=True)

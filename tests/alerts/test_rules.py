@@ -12,6 +12,7 @@ from etcdmesos.cluster.state.availability import State
 from tests.adapters.http.test_metrics import PHASES
 from tests.alerts.cases import CASES, shows
 from tests.alerts.prometheus import RULE_FILE, assert_alerts, assert_result, promtool
+from tests.alerts.proxy_cases import PROXY_CASES
 
 RULES = yaml.safe_load(RULE_FILE.read_text())["groups"][0]["rules"]
 SEVERAL_ACTIVE = "EtcdSeveralSchedulersActive"
@@ -30,6 +31,13 @@ def test_exactly_the_expected_alerts_fire(name):
     assert any(shows(page, case.verdict, case.phase) for page in pages)
 
 
+@pytest.mark.parametrize("name", PROXY_CASES)
+def test_proxies_raise_only_their_own_alerts(name):
+    case = PROXY_CASES[name]
+    schedulers = CASES["active_and_standby"].scrape()
+    assert_alerts(case.scrape(), schedulers, pages=case.pages, tickets=case.tickets)
+
+
 def test_every_verdict_and_phase_has_a_case():
     assert {case.verdict for case in CASES.values()} == {state.value for state in State}
     assert {case.phase for case in CASES.values()} == set(PHASES)
@@ -37,7 +45,7 @@ def test_every_verdict_and_phase_has_a_case():
 
 def test_every_rule_fires_in_a_case():
     tested = {("ticket", SEVERAL_ACTIVE)}
-    for case in CASES.values():
+    for case in (*CASES.values(), *PROXY_CASES.values()):
         tested |= {("page", name) for name in case.pages.split()}
         tested |= {("ticket", name) for name in case.tickets.split()}
     assert tested == {(rule["labels"]["severity"], rule["alert"]) for rule in RULES}

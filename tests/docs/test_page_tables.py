@@ -40,8 +40,8 @@ def test_exactly_the_flags_of_a_command_are_reachable_from_its_section(heading):
         rows |= {name: shared[name] for name in re.findall(r"`-(.*?)`", names)}
     flags = [flag for flag in FLAGS_BY_HEADING[heading] if not flag.without_effect]
     assert rows.keys() == {flag.name for flag in flags if not flag.hidden}
-    if "all flags of [etcd-mesos-scheduler]" in text:
-        rows = dict(FLAG_ROW.findall(section(page, "etcd-mesos-scheduler"))) | rows
+    for program in re.findall(r"all flags of \[(.*?)\]", text):
+        rows = dict(FLAG_ROW.findall(section(page, program))) | rows
     for flag in flags:
         row = rows[flag.name].replace("`", "")
         assert flag.help.replace("`", "") in row

@@ -5,6 +5,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from etcdmesos.cli import ctl, local
 from etcdmesos.cli.flags import boolean
@@ -12,6 +13,7 @@ from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.statemachine.strict_yaml import load
 from tests.adapters.http.test_alerts import WENT_THROUGH_EVERYTHING
 from tests.adapters.http.test_metrics import scraped
+from tests.alerts.proxy_cases import HEALTHY
 from tests.cluster.test_findings import staged
 from tests.cluster.test_scripts import opening
 from tests.docs.test_links import PAGES, ROOT
@@ -120,7 +122,12 @@ def samples():
     names = ("drill_fails", "corrupt_only_once", "reseed_log_needs_a_key")
     scripts = ("given healthy\ntick 90", *(opening(name, 2) for name in names))
     models = (WENT_THROUGH_EVERYTHING, *(staged(script)[0] for script in scripts))
-    return {sample for model in models for sample in scraped(model)}
+    of_proxies = {
+        ",".join([sample.name, *map("=".join, sorted(sample.labels.items()))])
+        for family in text_string_to_metric_families(HEALTHY)
+        for sample in family.samples
+    }
+    return {sample for model in models for sample in scraped(model)} | of_proxies
 
 
 def wrong_metrics(text):

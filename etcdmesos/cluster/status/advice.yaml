@@ -295,7 +295,7 @@ findings:
     reasons: proxy_certificate_expires, proxy_certificate_expired
     means: A proxy reports that its certificate, or its copy of the CA, expires within 30 days or has expired
     do: >-
-      `etcd-mesos-ctl status -v` lists the proxies.  Give each [a new certificate](guide/security.md#applications) and the current
+      `etcd-mesos-ctl status -v` lists the proxies.  Give each [a new certificate](guide/security.md#renew-a-proxys-certificate) and the current
       `ca.crt`
   principal:
     means: The cluster is still registered with Mesos without the configured principal

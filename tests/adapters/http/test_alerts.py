@@ -59,7 +59,8 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
     for rule in RULES:
         assert rule["labels"]["severity"] in ("page", "ticket")
         assert rule["annotations"].keys() == {"summary", "action", "runbook_url"}
-        assert "by (job)" in rule["expr"]
+        about_one_proxy = re.search("etcd_mesos_proxy_|^min .*-proxies", rule["expr"])
+        assert ("by (job, instance)" if about_one_proxy else "by (job)") in rule["expr"]
 
 
 def test_members_without_an_answer_are_no_scheduler() -> None:
