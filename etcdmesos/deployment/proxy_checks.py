@@ -28,14 +28,12 @@ from etcdmesos.etcd.members import bracketed
 from etcdmesos.locator.choice import cluster_errors
 from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.proxy.lookup import look_up
-from etcdmesos.proxy.model import ClusterFound, ClusterNotFound
+from etcdmesos.proxy.model import ClusterNotFound
 from etcdmesos.proxy.routing import Condition, endpoints_of
 from etcdmesos.units import iso
 
 log = logging.getLogger(__name__)
 
-_LOOKUPS = 5
-"""A member that rejects a certificate often resets the connection before its reason is read."""
 _READABLE = "correct the file, and make it readable for the proxy's user"
 _REACH_MASTER = "check -master and its credentials, and that this machine can reach it"
 _REACH_SCHEDULER = "start a scheduler, let this machine reach its admin port, or set -admin-urls"
@@ -117,21 +115,12 @@ class _ProxyChecks:
         return f"{detector.leading()} has the framework {name}"
 
     def _check_scheduler(self) -> str:
-        self._lookup = self._look_up()
+        finder = cluster_finder(self._config, self._access, self._detector, self._files, self._etcd)
+        self._resources.callback(finder.close)
+        self._lookup = look_up(finder)
         if failure := self._lookup.scheduler_failure:
             raise self._error(failure, connection_errors=failure)
         return f"the active scheduler of {self._config.framework} responds"
-
-    def _look_up(self) -> ClusterFound | ClusterNotFound:
-        """Return the first lookup that succeeds or that a TLS file explains, or else the last."""
-        files = self._files
-        finder = cluster_finder(self._config, self._access, self._detector, files, self._etcd)
-        self._resources.callback(finder.close)
-        for _ in range(_LOOKUPS):
-            lookup = look_up(finder)
-            if isinstance(lookup, ClusterFound) or files is None or files.cause_of(lookup.why):
-                break
-        return lookup
 
     def _check_members(self) -> str:
         lookup = self._lookup

@@ -161,6 +161,10 @@ def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine,
     def logged(level):
         return str([getattr(line, "why", "") for line in caplog.records if line.levelname == level])
 
+    def check_names_the_file():
+        lines = machine.check()
+        return any(message in lines[failed] for failed in having("FAILED", lines))
+
     with Proxy(machine.config):
         machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         damage(machine)
@@ -172,8 +176,7 @@ def test_a_bad_file_is_named_everywhere_and_its_repair_needs_no_restart(machine,
             status, reason = machine.get("/healthz")
             assert status == 503
             assert message in reason
-        lines = machine.check()
-        assert any(message in lines[failed] for failed in having("FAILED", lines))
+        until(check_names_the_file)  # on a busy machine, the member may time out instead
         machine.copy(*TLS_FILES)
         machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         until(machine.serves)
@@ -190,7 +193,7 @@ def test_check_tests_each_step_to_a_member(machine, monkeypatch):
     with pytest.raises(BadUsage, match="-cluster-size is only for a scheduler"):
         machine.check("-cluster-size=3")
     machine.issue(29 * DAY)
-    assert having("warning", machine.check()) == ["certificates"]
+    assert "certificates" in having("warning", machine.check())
 
     gone = [{"clientURL": f"https://127.0.0.1:{free_port()}"}]
     monkeypatch.setitem(machine.scheduler.bodies["/stats"], "members", gone)

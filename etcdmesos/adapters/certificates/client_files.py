@@ -9,7 +9,13 @@ import re
 from contextlib import suppress
 
 from etcdmesos.adapters.certificates.chain import client_expiry
-from etcdmesos.adapters.certificates.identity import Identity, common_name, of_files, validity
+from etcdmesos.adapters.certificates.identity import (
+    Identity,
+    accepted_subject,
+    common_name,
+    of_files,
+    validity,
+)
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
@@ -18,6 +24,7 @@ _COPY_CA = "copy the cluster's current CA certificate from a scheduler's machine
 _COPY_AGAIN = "copy the TLS files again, and make them readable for the proxy's user"
 _UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
 _REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
+_CUT = re.compile(r"TLS: connection closed|connection was cut|connection reset|broken pipe")
 
 
 class ClientFiles:
@@ -66,7 +73,11 @@ class ClientFiles:
         """
         if _UNKNOWN_ISSUER.search(connection_errors):
             return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA}"
-        if self._cert_file and _REJECTED.search(connection_errors):
+        if not self._cert_file:
+            return ""
+        # About half of the time, a member cuts the connection before its alert can be read.
+        cut_and_foreign = _CUT.search(connection_errors) and accepted_subject(self._usable) is None
+        if cut_and_foreign or _REJECTED.search(connection_errors):
             return f"{self._cert_file}: the members reject it; {RENEW}, using this cluster's CA"
         return ""
 

@@ -122,12 +122,17 @@ def check(identity: Identity, authorities: bytes) -> None:
 
 def common_name(identity: Identity) -> str:
     """Whom etcd takes this one for; "" for none of its users, or where it is not accepted."""
+    subject = accepted_subject(identity) or ()
+    return next((value for ((name, value),) in subject if name == "commonName"), "")
+
+
+def accepted_subject(identity: Identity) -> Any | None:
+    """Return the client certificate's subject, or None if its own `authorities` reject it."""
     unsuspecting = evolve(identity, authorities=b"", local=True)
     try:
-        subject = _seen_by_a_server(identity, unsuspecting.context)["subject"]
+        return _seen_by_a_server(identity, unsuspecting.context)["subject"]
     except ssl.SSLError:
-        return ""
-    return next((value for ((name, value),) in subject if name == "commonName"), "")
+        return None
 
 
 def _seen_by_a_server(identity: Identity, asking: ssl.SSLContext) -> Any:
