@@ -101,6 +101,19 @@ class Browser:
         script = "return [...document.querySelectorAll(arguments[0])].map(x => x.textContent)"
         return self.run(script, selector)
 
+    @contextmanager
+    def stopped_clock(self):
+        """Stop the dashboard's clock, so that nothing on the timeline moves."""
+        self.run(
+            """const now = performance.now();
+            performance.now = () => now;
+            dispatchEvent(new Event("resize"));  // redraws the page"""
+        )
+        try:
+            yield
+        finally:
+            self.run("delete performance.now")
+
     def hover(self, selector, part=0.5):
         """Move the mouse to that part of the element's width."""
         self._mouse(self._move_to(selector, part))

@@ -67,9 +67,12 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
         until(lambda: logged_until() > written + 8, "there is a window to click in", 0.5)
         window.look()
         window.open(f"http://{admin}/")
-        window.click(".restore path")
-        window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
-        window.click(".window rect", 0.7)
+        window.wait("document.querySelector('.restore path')")
+        # The timeline shows one minute, so each second moves a backup by more than its width.
+        with window.stopped_clock():
+            window.click(".restore path")
+            window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
+            window.click(".window rect", 0.7)
         put(url, "/key", "a mistake")
         call(url, "/v3/kv/put", {**lock, "value": coded("current")})
         window.press("Preview restore")
