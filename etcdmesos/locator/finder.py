@@ -173,13 +173,22 @@ class Finder:
         framework_id = announcement.generation.framework_id
         own_ids = {*self._hints.framework_ids, self._current.generation.framework_id} - {""}
         has_default_name = wanted.framework_name == f"etcd-{wanted.cluster_name}"
-        if name and has_default_name and hints_are_fresh and not own_ids:
+        may_rename = has_default_name and hints_are_fresh and not own_ids
+        if may_rename and name not in ("", wanted.framework_name) and self._is_listed(announcement):
             # No framework has the default name, so -admin-urls alone selects the framework.
             self._wanted = evolve(wanted, framework_name=name)
         elif name and name != wanted.framework_name:
             raise ValueError(f"is the scheduler of framework {name!r:.100}")
         elif framework_id and own_ids and framework_id not in own_ids:
             raise ValueError(f"is the scheduler of the framework with ID {framework_id!r:.100}")
+
+    def _is_listed(self, announcement: Announcement) -> bool:
+        """Return whether the master lists the scheduler's framework.  Raises Unavailable.
+
+        After a failover the master lists no frameworks at first, so our absence proves nothing.
+        """
+        listed = self._sources.frameworks(announcement.framework_name)
+        return any(framework.id == announcement.generation.framework_id for framework in listed)
 
     def _believes(self, announcement: Announcement) -> bool:
         """Return whether the scheduler can be trusted to know which cluster is current.

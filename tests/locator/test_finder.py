@@ -123,6 +123,16 @@ def test_admin_urls_select_the_framework_only_if_no_name_does(wanted, result):
     assert site.clusters_found() == [result]
 
 
+def test_admin_urls_select_no_other_framework_while_the_master_recovers():
+    site = Site((ADMIN_URL,))
+    site.listed["name"] = "not registered again yet"
+    site.serve(OTHER_ID, 7)
+    site.announce(OTHER_ID, 7, framework_name="staging", framework_id="fw-2")
+    assert site.clusters_found() == [None]
+    site.listed.clear()
+    assert site.clusters_found()[-1] == ID
+
+
 def test_a_reinstalled_framework_is_followed():
     site = Site()
     site.announce(ID, 1, 2, 3, generation=5)
