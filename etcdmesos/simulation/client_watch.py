@@ -43,12 +43,12 @@ class ClientWatch:
         if model is None or scheduler.paused:
             self._seen = None
             return
-        committing = [one for one in world.etcd.processes if self._commits(one)]
+        committing = [one for one in world.etcd.processes if self.commits(one)]
         writable = self._writable(committing)
         users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
         can_probe = _knows_members(model) and (world.options.etcd_user or not users)
         # A new term or process shows an outage that was over between two looks.
-        quorums = [(leader.raft.term, self._voters(leader)) for leader in committing]
+        quorums = [(leader.raft.term, self.voters(leader)) for leader in committing]
         # A new cluster has committed a write, even if it has failed again before this look.
         cluster_id = world.books.durable and world.books.durable.cluster_id
         seen = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
@@ -72,7 +72,7 @@ class ClientWatch:
         if all(leader.raft.state.alarms for leader in leaders):
             return False
         leader, *others = leaders
-        return None if others or self._abandoned(leader) or not self._undisturbed(leader) else True
+        return None if others or self._abandoned(leader) or not self.undisturbed(leader) else True
 
     def _abandoned(self, leader: EtcdProcess) -> bool:
         """Whether it leads a former cluster or a failed seed, to which no client is sent."""
@@ -82,16 +82,17 @@ class ClientWatch:
         seed = seed_of(record)
         return seed is None or seed.name != leader.options.name
 
-    def _commits(self, process: EtcdProcess) -> bool:
+    def commits(self, process: EtcdProcess) -> bool:
+        """Return whether `process` is a leader that has a quorum."""
         if not process.serving_peers or process.paused or process.raft.leadership is None:
             return False
-        return has_quorum(len(self._voters(process)), len(process.raft.state.voters))
+        return has_quorum(len(self.voters(process)), len(process.raft.state.voters))
 
-    def _voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
+    def voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
         """The running voters that the leader is connected to, including itself."""
         return [
             one
-            for one in self._world.etcd.processes
+            for one in leader.world.processes
             if one.serving_peers
             and not one.paused
             and one.cluster_id == leader.cluster_id
@@ -99,9 +100,10 @@ class ClientWatch:
             and (one is leader or self._world.network.connected(one.host.name, leader.host.name))
         ]
 
-    def _undisturbed(self, leader: EtcdProcess) -> bool:
-        world, quorum = self._world, self._voters(leader)
-        hosts = {world.scheduler.host.name, *(one.host.name for one in quorum)}
+    def undisturbed(self, leader: EtcdProcess, *parties: str) -> bool:
+        """Return whether no fault slows down the voters, the scheduler and these `parties`."""
+        world, quorum = self._world, self.voters(leader)
+        hosts = {world.scheduler.host.name, *parties, *(one.host.name for one in quorum)}
         if world.network.fate is not None or any(map(hosts.issuperset, world.network.impaired())):
             return False
         disks = (one.host.disk for one in quorum)

@@ -46,6 +46,8 @@ __all__ = [
     "MembersChanged",
     "MomentBuilt",
     "Obeyed",
+    "ProxyAwaited",
+    "ProxyServed",
     "RecordReplaced",
     "Released",
     "ReopenForced",
@@ -545,6 +547,26 @@ class LogAtRest(Fact):
 
 
 # The end
+
+
+@frozen(kw_only=True)
+class ProxyServed(Fact):
+    """A cluster has acknowledged a write that went through this process of the proxy."""
+
+    process: int
+    cluster: str
+    now: float
+
+
+@frozen(kw_only=True)
+class ProxyAwaited(Fact):
+    """The current cluster serves, and the proxy is able to identify and reach it."""
+
+    cluster: str
+    seconds: float
+    """How long that has been so without a write to this cluster through the proxy."""
+    why: str = ""
+    """The proxy's own explanation, for the message."""
 
 
 @frozen(kw_only=True)

@@ -220,6 +220,8 @@ class Invariant(enum.Enum):
     WHY = ("L3", "The scheduler can always say in one sentence what it is waiting for.")
     HEADLINE = """What the first line of the status says about writes agrees with what clients
         experience, within the delay of the probes."""
+    PROXY = """A proxy never serves any cluster but its own. Once faults stop, it serves
+        whenever its cluster does."""
 
     def __init__(self, *parts: str) -> None:
         *label, quote = parts

@@ -97,9 +97,7 @@ class Workload:
         url = self._address()
         if not url or url in self.avoided:
             return
-        self.sent += 1
-        key = f"key-{self.sent}"
-        self.sent_at[key] = world.clock.now
+        key = self.next_key()
 
         def answered(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
@@ -107,6 +105,13 @@ class Workload:
                 world.observer.acknowledged(key, answer)
 
         self._client.put(url, key, answered)
+
+    def next_key(self) -> str:
+        """Return a unique key for a write that is sent now."""
+        self.sent += 1
+        key = f"key-{self.sent}"
+        self.sent_at[key] = self._world.clock.now
+        return key
 
     def _address(self) -> str:
         """Where the next write goes; "" if the client knows no member to write to."""

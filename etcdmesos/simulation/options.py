@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.settings import (
 from etcdmesos.executor.controller import Controller as ExecutorController
 from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.model import Model as ExecutorModel
+from etcdmesos.locator.finder import Finder
 from etcdmesos.simulation.etcd import EtcdClient
 from etcdmesos.simulation.etcd.options import Version
 from etcdmesos.simulation.mesos.options import AgentSpec
@@ -73,6 +74,8 @@ class Cores:
     """What carries out the commands of the change log's follower."""
     checked: Callable[..., BackupChecked | BackupDamaged] = checked
     """What finds the backup or moment to restore."""
+    finder: type[Finder] = Finder
+    """The proxy's locator."""
 
 
 @cache
@@ -155,6 +158,12 @@ class Options(Course):
     """Whether another framework of the same name has tasks at first."""
     frameworks_hidden: bool = False
     """Whether the master's ACLs hide that one, as all others, until everything is healed."""
+    proxy: bool = False
+    """Whether a proxy runs, and an application writes through it."""
+    proxy_has_admin_urls: bool = False
+    """Whether the proxy's -admin-urls has the schedulers' first addresses."""
+    proxy_firewalled: bool = False
+    """Whether the proxy can never reach the admin port, even after the faults have stopped."""
 
     def agent_specs(self) -> tuple[AgentSpec, ...]:
         """What the agents are like, one after the other."""

@@ -203,6 +203,8 @@ def _at_rest(world: World) -> bool:
     model = world.scheduler.model
     if model is None:
         return False
+    if world.proxy is not None and world.proxy.application.is_waiting():
+        return False
     settled = world.observer.settled()
     if unfinished(settled, model) or unrepaired(settled, model):
         return False

@@ -135,12 +135,18 @@ class SchedulerHost(Supervised[Model, Record]):
 
     def __init__(self, world: World, host: Host) -> None:
         super().__init__(world, host)
+        self.admin_port = 23400
         self._watches: list[Callable[[Command], bool]] = []
         self._claim: Callable[[], None] | None = None
         self.change_log: ChangeLogPort | None = None
         """Of the latest process, if backups are taken."""
         self._claims = False
         """Whether what the last step saves is the first record of its epoch."""
+
+    @property
+    def admin_url(self) -> str:
+        """Return the URL at which a proxy asks this scheduler."""
+        return f"http://{self.host.name}:{self.admin_port}"
 
     @property
     def epoch(self) -> int:
@@ -180,7 +186,7 @@ class SchedulerHost(Supervised[Model, Record]):
             core.attach(CheckPort(process))
             for port in (RestorePort, ChangesPort):
                 core.attach(port(process, self.change_log.following.recent))
-        for mesos_port in world.mesos_ports(self.host.name, core.post):
+        for mesos_port in world.mesos_ports(self.host.name, core.post, self.admin_url):
             core.attach(mesos_port)
         return core
 

@@ -85,6 +85,11 @@ DISASTER_ODDS = 0.5
 """They have this many disasters for each other fault."""
 PREPARED = 0.6
 """This share of them has backups, and the same share has volumes."""
+PROXIED = 0.2
+"""This share of the short worlds has a proxy."""
+SHORT_PAUSE = 15.0
+"""A short world has at most so many seconds between faults.  A proxy checks each member every
+second, which would make the other worlds expensive."""
 
 
 def draw(
@@ -176,6 +181,7 @@ def draw(
     )
     if backing_up:
         options = _with_change_log(options, groups["change_log"])
+    options = _with_proxy(options, groups["proxy"])
     return _with_disasters(options, disasters) if disasters else options
 
 
@@ -205,6 +211,21 @@ def _with_change_log(options: Options, names: list[str]) -> Options:
         options = evolve(options, tail_bytes=revisions * REVISION_BYTES)
     faults = {name: OFTEN for name in names if random.random() < 0.5}
     return evolve(options, change_log_interval=interval, faults={**options.faults, **faults})
+
+
+def _with_proxy(options: Options, names: list[str]) -> Options:
+    """Add a proxy to some worlds.  About a third of their faults are then aimed at it."""
+    random = Random(f"proxy {options.seed}")  # noqa: S311 (nothing secret)
+    if not names or options.fault_pause > SHORT_PAUSE or random.random() >= PROXIED:
+        return options
+    weight = max(1.0, sum(options.faults.values())) / 2 / len(names)
+    return evolve(
+        options,
+        proxy=True,
+        proxy_has_admin_urls=random.random() < 0.5,
+        proxy_firewalled=random.random() < 0.25,
+        faults={**options.faults, **dict.fromkeys(names, weight)},
+    )
 
 
 def _sometimes(seed: int, subject: str, share: float, names: list[str]) -> dict[str, float]:

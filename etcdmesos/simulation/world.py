@@ -30,6 +30,7 @@ from etcdmesos.simulation.operator import Neighbour, Operator, Workload
 from etcdmesos.simulation.options import Cores, Options, real_cores
 from etcdmesos.simulation.oracles import Books, registered
 from etcdmesos.simulation.outsiders import Outsiders
+from etcdmesos.simulation.proxy.host import ProxyHost
 from etcdmesos.simulation.scheduler_host import SchedulerHost
 from etcdmesos.simulation.virtual_world import VirtualWorld
 from etcdmesos.simulation.zookeeper.client import Client
@@ -112,6 +113,7 @@ class World(VirtualWorld):
         self.workload = Workload(self, options.write_pause)
         self.neighbour = Neighbour(self) if options.neighbour else None
         self.outsiders = Outsiders(self, options.outsiders) if options.outsiders else None
+        self.proxy = ProxyHost(self) if options.proxy else None
 
     def _backup_storage(self) -> Storage | None:
         if not self.options.backup_interval:
@@ -138,6 +140,8 @@ class World(VirtualWorld):
             self.run(NEIGHBOUR_AHEAD)
         for scheduler in self.schedulers:
             scheduler.start()
+        if self.proxy is not None:
+            self.proxy.start()
         if self.options.restore_answered:
             self.operator.restore_when_asked()
 
@@ -183,11 +187,13 @@ class World(VirtualWorld):
         """The one in charge: of those that run, the one that took over last."""
         return max(self.schedulers, key=lambda one: (one.running, one.epoch, one.rebuilds))
 
-    def mesos_ports(self, party: str, post: Post[Event]) -> tuple[CommandPort[Command], ...]:
+    def mesos_ports(
+        self, party: str, post: Post[Event], admin_url: str = ""
+    ) -> tuple[CommandPort[Command], ...]:
         """What a scheduler process talks to Mesos through."""
         volumes = self.settings.volumes
         role = volumes.role if volumes is not None else EVERYBODY
-        info = FrameworkInfo(name=self.settings.framework_name, role=role)
+        info = FrameworkInfo(name=self.settings.framework_name, role=role, webui_url=admin_url)
         return (self.mesos.scheduler_port(party, post, info),)
 
     def zookeeper_client(self, clock: ProcessClock, party: str, process: int) -> Client:

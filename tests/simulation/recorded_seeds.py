@@ -10,8 +10,8 @@ from etcdmesos.simulation.swarm import draw
 
 
 def without_comparisons(seed: int) -> Options:
-    """Comparisons, the change log and disasters shift the timing of a whole world, so that it would
-    not show what its seed was recorded for."""
-    later = ("damage", "change_log", "disasters")
+    """Comparisons, the change log, disasters and a proxy shift the timing of a whole world, so that
+    it would not show what its seed was recorded for."""
+    later = ("damage", "change_log", "disasters", "proxy")
     faults = [name for name, kind in registered().items() if kind.group not in later]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)

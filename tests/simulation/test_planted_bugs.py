@@ -20,7 +20,13 @@ from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.planted.registry import replacing
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
-from tests.simulation import corruption_moments, data_losses, log_moments, plain_moments
+from tests.simulation import (
+    corruption_moments,
+    data_losses,
+    log_moments,
+    plain_moments,
+    proxy_moments,
+)
 from tests.simulation.address_moments import the_newest_copies_are_readdressed
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.leftover_moments import a_partition_heals
@@ -231,6 +237,9 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "rounds_moments_down": log_moments.every_second_is_fetched,
     "rounds_moments_up": log_moments.every_second_is_fetched,
     "stores_empty_segments_all_the_time": log_moments.nothing_goes_wrong,
+    "checks_only_the_cluster_name": proxy_moments.schedulers_swap_addresses,
+    "believes_a_scheduler_without_a_record": proxy_moments.a_proxy_starts_without_a_record,
+    "follows_only_the_scheduler": proxy_moments.the_cluster_is_replaced_behind_a_firewall,
     "acts_after_suspension": plain_moments.a_member_dies_while_zookeeper_is_away,
     "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
     "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,

@@ -171,7 +171,7 @@ def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
     logged = 10.0 if kind.group == "change_log" else 0.0
     options = Options(seed=1, backup_interval=60.0, volume_size=size, outsiders=outsiders)
-    world = World(evolve(options, change_log_interval=logged))
+    world = World(evolve(options, change_log_interval=logged, proxy=kind.group == "proxy"))
     world.start()
     world.run(10.0 + logged)
     masters.schedule(world, "of-somebody-else")  # so there is one to be posted again

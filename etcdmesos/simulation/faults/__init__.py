@@ -17,6 +17,7 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     networks,
     operations,
     outages,
+    proxy,
     records,
     recoveries,
     returning_data,

@@ -243,6 +243,7 @@ class Master(master.Master):
             name=framework.info["name"],
             active=framework.connected,
             connected=framework.connected,
+            webui_url=framework.info.get("webui_url", ""),
             tasks=tuple(listed(task) for task in (*known, *framework.unreachable.values())),
             completed=tuple(map(listed, framework.completed)),
         )

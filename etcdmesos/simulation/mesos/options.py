@@ -47,6 +47,7 @@ class FrameworkInfo:
     name: str = "etcd-simulated"
     failover_timeout: float = 604800.0
     role: str = EVERYBODY
+    webui_url: str = ""
 
     def to_json(self, framework_id: str) -> Json:
         """The v1 API's; `framework_id` is "" for a new framework."""
@@ -57,6 +58,7 @@ class FrameworkInfo:
             "checkpoint": True,
             "capabilities": [{"type": "PARTITION_AWARE"}],
             "role": self.role,
+            "webui_url": self.webui_url,
         }
         return {**info, "id": {"value": framework_id}} if framework_id else info
 

@@ -11,6 +11,7 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     headline,
     links,
     members,
+    proxy,
     reconfiguration,
     reseeding,
     restoring,

@@ -26,6 +26,7 @@ from etcdmesos.simulation.judging import Fact, Oracle, Verdict
 from etcdmesos.simulation.oracles import lost_saves
 from etcdmesos.simulation.oracles.damage_books import DamageBooks
 from etcdmesos.simulation.oracles.data_books import DataBooks
+from etcdmesos.simulation.oracles.proxy_books import ProxyBooks
 from etcdmesos.simulation.oracles.restore_books import (
     TOLD_OF_RESTORES,
     BackupBooks,
@@ -146,6 +147,7 @@ class Books:
     backups: BackupBooks = field(factory=BackupBooks)
     restores: RestoreBooks = field(factory=RestoreBooks)
     log: LogBooks = field(factory=LogBooks)
+    proxy: ProxyBooks = field(factory=ProxyBooks)
     checks: dict[str, int] = field(factory=dict)
     """How often each oracle judged."""
     phases: dict[str, int] = field(factory=dict)
@@ -253,6 +255,7 @@ def _released(books: Books, fact: f.Released) -> None:
 
 
 def _stored(books: Books, fact: f.Stored) -> None:
+    books.proxy.note_save(fact.record.cluster_id, rebuilt=books.is_rebuild(fact))
     before = books.durable
     if before is not None:
         kept = {m.name for m in (*fact.record.members, *fact.record.lost_members)}
@@ -420,6 +423,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.ClusterBegan: lambda books, fact: books.data.began(fact),
     f.ClusterAnnounced: lambda books, fact: books.data.announce(fact),
     f.DamageChanged: lambda books, fact: books.damage.changed(fact),
+    f.ProxyServed: lambda books, fact: books.proxy.note_write(fact),
     f.LossAccepted: _loss_accepted,
     f.OrderHeard: _order_heard,
     f.DataMoved: _moved,

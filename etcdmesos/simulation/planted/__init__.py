@@ -12,6 +12,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     intents,
     losses,
     places,
+    proxy,
     readings,
     rebuilds,
     removals,

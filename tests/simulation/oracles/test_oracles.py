@@ -26,6 +26,7 @@ from tests.simulation.oracles import (
     on_volumes,
     operations,
     outsiders,
+    proxies,
     reconfigurations,
     replaced_records,
     reseedings,
@@ -391,6 +392,7 @@ _ROOMS = (
     on_volumes,
     operations,
     outsiders,
+    proxies,
 )
 _MORE = {name: case for room in _ROOMS for name, case in room.CASES.items()}
 CASES |= {
@@ -439,6 +441,11 @@ def test_an_oracle_refuses_what_breaks_its_invariant(name: str) -> None:
     assert CASES[name].says in make.verdict(
         name, *CASES[name].breaks, settings=CASES[name].settings
     )
+
+
+@pytest.mark.parametrize("message", proxies.REFUSED)
+def test_a_proxy_must_not_serve_a_former_cluster_or_a_failed_seed(message: str) -> None:
+    assert message in make.verdict(proxies.OWN_CLUSTER, *proxies.REFUSED[message])
 
 
 def test_a_zone_of_another_agent_is_refused() -> None:

@@ -1,0 +1,93 @@
+"""Faults that mislead the proxy, or leave it without its scheduler."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.majorities import MajorityKilled
+from etcdmesos.simulation.faults.records import RecordRolledBack
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+LONG_ENOUGH = 120.0
+"""Seconds.  A fault must last this long to show that the proxy fails to serve during it."""
+
+
+@frozen(kw_only=True)
+class SchedulerAddressTaken(Fault):
+    """The scheduler exits, and later restarts on another port, as on Marathon.  Its address goes to
+    the scheduler of another framework, whose cluster has the same name."""
+
+    group = "proxy"
+
+    def available(self, world: World) -> bool:
+        return world.proxy is not None and world.scheduler.running
+
+    def inject(self, world: World) -> None:
+        assert world.proxy is not None
+        scheduler = world.scheduler
+        world.proxy.staging.admin_urls.add(scheduler.admin_url)
+        scheduler.admin_port += 1
+        scheduler.kill(self.seconds)
+
+
+@frozen(kw_only=True)
+class ProxyRestarted(Fault):
+    """The proxy is killed, and its successor knows nothing about the cluster."""
+
+    group = "proxy"
+
+    def available(self, world: World) -> bool:
+        return world.proxy is not None and world.proxy.running
+
+    def inject(self, world: World) -> None:
+        assert world.proxy is not None
+        world.proxy.kill()
+
+
+@frozen(kw_only=True)
+class ProxyRestartedWithoutRecord(Fault):
+    """The record is lost or rolled back, and the proxy restarts.  The operator takes minutes to
+    start a scheduler with -rebuild-record."""
+
+    group = "proxy"
+
+    def available(self, world: World) -> bool:
+        return world.proxy is not None and RecordRolledBack(pick=0, seconds=0.0).available(world)
+
+    def inject(self, world: World) -> None:
+        assert world.proxy is not None
+        earlier = chosen(world.records.history, self.pick // 2)
+        world.records.restore(earlier if self.pick % 2 else None)
+        world.proxy.kill()
+        world.undo_after(LONG_ENOUGH + self.seconds, world.operator.rebuild_when_asked)
+
+
+@frozen(kw_only=True)
+class AdminPortBlocked(Fault):
+    """A firewall keeps the proxy from the schedulers for minutes.  Meanwhile the operator restores
+    a backup, or a majority is killed."""
+
+    group = "proxy"
+
+    def available(self, world: World) -> bool:
+        return world.proxy is not None
+
+    def inject(self, world: World) -> None:
+        proxy = world.proxy
+        assert proxy is not None
+
+        def unblock() -> None:
+            proxy.firewalls -= 1
+
+        proxy.firewalls += 1
+        world.undo_after(LONG_ENOUGH + self.seconds, unblock)
+        majority_killed = MajorityKilled(pick=self.pick // 2, seconds=0.0)
+        if self.pick % 2 and (backups := world.operator.restorable()):
+            world.operator.restore(backups[-1].name, over_living=True)
+        elif majority_killed.available(world):
+            majority_killed.inject(world)

@@ -1,0 +1,36 @@
+"""What oracles remember of the clusters that the proxy has served, and should have served."""
+
+from __future__ import annotations
+
+from attrs import define, field
+
+from etcdmesos.simulation import facts as f
+
+
+@define
+class ProxyBooks:
+    """Clusters are identified by their IDs."""
+
+    committed: list[str] = field(factory=list)
+    """The clusters that a scheduler has saved as current.  Each has replaced those before it."""
+    served: set[str] = field(factory=set)
+    """The clusters that have acknowledged a write through the proxy."""
+    last_served: dict[int, str] = field(factory=dict)
+    """The last of these for each process of the proxy."""
+
+    @property
+    def current(self) -> str:
+        """Return the cluster that no other has replaced, or "" if none has served yet."""
+        return self.committed[-1] if self.committed else ""
+
+    def note_save(self, cluster: str, *, rebuilt: bool) -> None:
+        """Note a saved record.  A rebuild can bring back a former cluster, but a rollback can't."""
+        if rebuilt and cluster in self.committed:
+            self.committed.remove(cluster)
+        if cluster and cluster not in self.committed:
+            self.committed.append(cluster)
+
+    def note_write(self, fact: f.ProxyServed) -> None:
+        """Note an acknowledged write."""
+        self.served.add(fact.cluster)
+        self.last_served[fact.process] = fact.cluster

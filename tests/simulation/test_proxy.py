@@ -1,0 +1,65 @@
+"""The real proxy stays with its own cluster.  The oracles judge every write of these scenarios."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.simulation.faults.proxy import ProxyRestarted
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.sweep.operations import lose_data
+from tests.simulation.proxy_moments import (
+    a_proxy_starts_without_a_record,
+    behind_a_proxy,
+    next_write,
+    schedulers_swap_addresses,
+    the_cluster_is_replaced_behind_a_firewall,
+)
+from tests.simulation.worst_moments import durable, phase, reach
+
+RESTART = ProxyRestarted(pick=0, seconds=0.0)
+
+
+@pytest.mark.parametrize("admin_urls", [False, True])
+def test_another_frameworks_scheduler_misleads_no_old_or_new_proxy(admin_urls: bool) -> None:
+    world = schedulers_swap_addresses(proxy_has_admin_urls=admin_urls)
+    assert next_write(world) == durable(world).cluster_id
+    world.inject(RESTART)
+    assert next_write(world) == durable(world).cluster_id
+    assert not world.proxy.staging.member.raft.state.keys
+
+
+def test_a_new_proxy_serves_while_the_scheduler_waits_for_a_rebuild() -> None:
+    world = a_proxy_starts_without_a_record()
+    cluster = next_write(world)
+    assert phase(world) != "healthy"
+    settle(world)
+    assert durable(world).cluster_id == cluster
+
+
+def test_proxies_keep_the_new_cluster_when_the_record_is_rolled_back_to_the_old() -> None:
+    world = behind_a_proxy()
+    before_the_reseed = world.records.history[-1]
+    lose_data(world, 2)
+    reach(world, lambda: bool(durable(world).reseeds) and phase(world) == "healthy")
+    cluster = next_write(world)
+    world.records.restore(before_the_reseed)
+    world.run(10.0)
+    assert next_write(world) == cluster
+    world.inject(RESTART)
+    assert next_write(world) == cluster != durable(world).cluster_id
+
+
+@pytest.mark.parametrize("restore", [False, True], ids=["reseed", "restore"])
+def test_a_proxy_follows_a_new_cluster_without_the_admin_port(restore: bool) -> None:
+    world = the_cluster_is_replaced_behind_a_firewall(restore=restore)
+    assert next_write(world) == durable(world).cluster_id
+    assert world.proxy.model.scheduler_failure
+    assert bool(durable(world).restores) is restore
+
+
+def test_a_client_that_keeps_its_connection_is_moved_off_a_frozen_member() -> None:
+    world = behind_a_proxy()
+    frozen = world.proxy.connected_member()
+    frozen.pause()
+    next_write(world)
+    assert frozen.running
