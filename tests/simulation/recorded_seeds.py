@@ -15,3 +15,8 @@ def without_comparisons(seed: int) -> Options:
     later = ("damage", "change_log", "disasters", "proxy")
     faults = [name for name, kind in registered().items() if kind.group not in later]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)
+
+
+def without_proxy(seed: int) -> Options:
+    """Return the world of a seed that was recorded with all other features."""
+    return draw(seed, [name for name, kind in registered().items() if kind.group != "proxy"])

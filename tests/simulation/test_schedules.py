@@ -21,7 +21,7 @@ from etcdmesos.simulation.schedule import Report, settle
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 from etcdmesos.statemachine.step import Event, Step
-from tests.simulation.recorded_seeds import without_comparisons
+from tests.simulation.recorded_seeds import without_comparisons, without_proxy
 
 REGRESSIONS = {
     155: "a bootstrap that had served lost its majority and was bootstrapping for ever",
@@ -104,9 +104,14 @@ ASK_ALL = (152, 64, 49, 53, 46, 35, 14, 25)
 SEEDS_MOST = 300
 
 
-@pytest.mark.parametrize("seed", [*range(12), 20, 149, 362, 1211, 1560, 1898])
+@pytest.mark.parametrize("seed", range(12))
 def test_schedules_of_the_real_cores_keep_every_invariant(seed: int) -> None:
     assert schedule.run(draw(seed, registered())).violation == ""
+
+
+@pytest.mark.parametrize("seed", [20, 149, 362, 1211, 1560, 1898])
+def test_recorded_schedules_keep_every_invariant(seed: int) -> None:
+    assert schedule.run(without_proxy(seed)).violation == ""
 
 
 @pytest.mark.timeout(1200)
