@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdmesos.cli import ctl, executor, local, scheduler_flags, sim
+from etcdmesos.cli import ctl, executor, local, proxy_flags, scheduler_flags, sim
 from etcdmesos.cli import proxy as proxy_program
 from etcdmesos.cli.flags import Flag
 
@@ -13,7 +13,7 @@ PROGRAMS: tuple[tuple[str, str, Sequence[Flag]], ...] = (
      scheduler_flags.FLAGS),
     (ctl.PROGRAM, "shows a cluster's state, and controls its scheduler", ctl.FLAGS),
     (proxy_program.PROGRAM, "gives applications one fixed address for the cluster",
-     proxy_program.FLAGS),
+     proxy_flags.FLAGS),
     (local.PROGRAM, "runs Mesos and an etcd cluster on this machine for testing",
      local.OWN_FLAGS),
     (sim.PROGRAM, "tests the scheduler and executors with simulated failures", sim.FLAGS),

@@ -129,6 +129,14 @@ def test_only_init_configures_a_port_and_a_busy_one_does_not_stop_the_proxy(mach
     assert "running without metrics" in caplog.text
 
 
+def test_the_log_warns_before_the_expiry(machine, caplog):
+    machine.issue(600)  # less than a tenth of its lifetime, because it is backdated
+    proxy = Proxy(machine.config)
+    assert not caplog.text  # the program has not set up its log yet
+    with proxy:
+        assert "proxy.crt expires" in caplog.text
+
+
 DAMAGE = {
     # What happens to the files, the error, and the members that a running proxy can still use.
     "expires": (lambda machine: machine.issue(3), "proxy.crt: expired at", 0),

@@ -33,10 +33,10 @@ class ClientFiles:
     def __init__(self, ca_file: str, cert_file: str, key_file: str, server_name: str = "") -> None:
         """Read the files.  Raises BadUsage, but not for an expired certificate."""
         self._ca_file = ca_file
-        self._cert_file = cert_file
+        self.cert_file = cert_file
         self._usable = Identity(authorities=b"")
         try:
-            self._read = of_files(ca_file, cert_file, key_file, server_name)
+            self._read = of_files(ca_file, cert_file, key_file, server_name, warn=False)
         except BadUsage as error:
             raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
         self._reload()
@@ -60,9 +60,9 @@ class ClientFiles:
             return ""
         since, until = validity(identity.certificate)
         if until <= at:
-            return f"{self._cert_file}: expired at {iso(until)}; {RENEW}"
+            return f"{self.cert_file}: expired at {iso(until)}; {RENEW}"
         if at < since:
-            return f"{self._cert_file}: is not valid before {iso(since)}; check the clocks"
+            return f"{self.cert_file}: is not valid before {iso(since)}; check the clocks"
         return ""
 
     def cause_of(self, connection_errors: str) -> str:
@@ -73,12 +73,12 @@ class ClientFiles:
         """
         if _UNKNOWN_ISSUER.search(connection_errors):
             return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA}"
-        if not self._cert_file:
+        if not self.cert_file:
             return ""
         # About half of the time, a member cuts the connection before its alert can be read.
         cut_and_foreign = _CUT.search(connection_errors) and accepted_subject(self._usable) is None
         if cut_and_foreign or _REJECTED.search(connection_errors):
-            return f"{self._cert_file}: the members reject it; {RENEW}, using this cluster's CA"
+            return f"{self.cert_file}: the members reject it; {RENEW}, using this cluster's CA"
         return ""
 
     def _reload(self) -> None:
@@ -89,7 +89,7 @@ class ClientFiles:
             raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
         if identity != self._usable and identity.certificate and (user := common_name(identity)):
             raise BadUsage(
-                f"{self._cert_file}: names the etcd user {user}, which the proxy does not "
+                f"{self.cert_file}: names the etcd user {user}, which the proxy does not "
                 "support: create a certificate without -as-user"
             )
         self._usable = identity

@@ -154,12 +154,11 @@ def _seen_by_a_server(identity: Identity, asking: ssl.SSLContext) -> Any:
 
 
 def of_files(
-    authorities: str, certificate: str, key: str, server_name: str = ""
+    authorities: str, certificate: str, key: str, server_name: str = "", *, warn: bool = True
 ) -> IdentityProvider:
     """Who these files make one, as they are at the moment: somebody may renew them.
 
-    In the last tenth of its time it is logged, once a day, that the certificate expires: what
-    speaks through a connection that lasts would not notice before that ends.
+    With `warn`, each use calls `warn_before_expiry`.
 
     Raises BadUsage, now and later, beginning with the file; no error shows any of the key.
     """
@@ -183,8 +182,8 @@ def of_files(
 
     def tls_identity() -> Identity:
         identity = read()
-        if certificate:
-            _remind(certificate, *validity(identity.certificate))
+        if certificate and warn:
+            warn_before_expiry(certificate, identity)
         return identity
 
     read()
@@ -195,7 +194,12 @@ _reminded: dict[str, float] = {}
 """When what was said last: a client may ask who it is anew for each request that it has."""
 
 
-def _remind(certificate: str, since: float, until: float) -> None:
+def warn_before_expiry(certificate: str, identity: Identity) -> None:
+    """In the last tenth of its lifetime, log once a day that the file `certificate` expires.
+
+    A client with a long-lived connection would otherwise notice only when it reconnects.
+    """
+    since, until = validity(identity.certificate)
     now = datetime.now(UTC).timestamp()
     if now - since > (until - since) * (1 - contents.EXPIRY_WARNING_SHARE):
         said = f"{certificate} {'expires' if now < until else 'has expired'}: {iso(until)}"

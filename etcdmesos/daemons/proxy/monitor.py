@@ -9,6 +9,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.adapters.certificates.identity import warn_before_expiry
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.proxy.metrics import application
 from etcdmesos.daemons.proxy.step_log import log, log_step
@@ -54,7 +55,8 @@ class Monitor:
             return
         old = self._status
         failure = old.model.lookup_failure
-        expiry = client_expiry(files.identity())
+        identity = files.identity()
+        expiry = client_expiry(identity)
         renewed = old.certificate_expiry not in (None, expiry)
         problem = files.problem(datetime.now(UTC).timestamp())
         # After a renewal, the failure may be that of a lookup with the previous files.
@@ -69,3 +71,5 @@ class Monitor:
             log.error("cannot use a TLS file", extra={"why": problem})
         elif not problem and (renewed or old.certificate_problem):
             log.info("loaded the TLS files", extra={"valid_until": iso(expiry)})
+        if files.cert_file and not problem:
+            warn_before_expiry(files.cert_file, identity)
