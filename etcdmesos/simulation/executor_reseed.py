@@ -38,6 +38,7 @@ from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.backups.upload import download, download_changes
+from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import (
     DataDirectory,
     OfflineFailure,
@@ -237,7 +238,10 @@ class ReseedPort:
             self.tell(CopyRead())
             return
         backend, cluster_id = data.backend(), hexadecimal(data.cluster_id)
-        members = tuple(map(listed_member, backend.list()))
+        # The simulated backend is written only at the exit, but real etcd writes it every 100 ms.
+        etcd = data.holder
+        state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
+        members = tuple(map(listed_member, state.list()))
         self.tell(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
