@@ -54,11 +54,11 @@ class Application:
             return
         key = world.workload.next_key()
         process = self._proxy.process
-        cluster = hexadecimal(member.cluster_id)
 
         def answered(answer: int | GatewayError) -> None:
             if isinstance(answer, GatewayError):
                 return
+            cluster = hexadecimal(member.cluster_id)  # a starting member has none yet
             self.last_served = ProxyServed(process=process, cluster=cluster, now=world.clock.now)
             world.see(self.last_served)
             world.observer.acknowledged(key, answer)
