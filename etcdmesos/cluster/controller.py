@@ -44,6 +44,7 @@ from etcdmesos.cluster.membership import (
     relaunch,
     slow_leader,
 )
+from etcdmesos.cluster.membership.client_drain import drains_before_removal
 from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.migration import adoption
 from etcdmesos.cluster.migration import stages as migration
@@ -199,8 +200,10 @@ def served_but_incomplete(context: Context) -> bool:
 
 
 def membership_change_in_progress(context: Context) -> bool:
-    """Return whether a membership change is in progress, or a learner awaits its promotion."""
-    return in_progress(context.model, Operation.MEMBERSHIP, context.now)
+    """Return whether a member is being added, promoted, or drained and removed."""
+    model = context.model
+    now = context.now
+    return in_progress(model, Operation.MEMBERSHIP, now) or drains_before_removal(model, now)
 
 
 def no_membership_change(context: Context) -> bool:

@@ -36,6 +36,7 @@ def settings(size: int = 3, **changes: Any) -> Settings:
         framework_name="etcd-c",
         cluster_size=size,
         artifacts=artifacts(),
+        drain_seconds=0.0,  # the stories client_drain_* and the simulation have this wait
     )
     return evolve(made, **changes)
 

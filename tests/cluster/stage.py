@@ -525,6 +525,12 @@ class Stage(
         for name in names:
             self.say(f"{name}: {json.dumps(shown[name])}")
 
+    def do_draining(self) -> None:
+        """The members whose clients a proxy would move, according to /stats."""
+        assert self.model is not None
+        names = [m["name"] for m in stats(self.model, self.now)["members"] if m["draining"]]
+        self.say(f"draining: {' '.join(names) or 'none'}")
+
     def do_state(self, *options: str) -> None:
         """The master's state: `state outstanding=2 fw-0=task-1,task-2` (with a dash before those
         that ended: `fw-1=-etcd-2-1`); `state asked=1`, as asked for under the first

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests import real_mesos
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.killing import killed_at_each_step
 from tests.end_to_end.operators import (
@@ -25,11 +25,30 @@ from tests.end_to_end.operators import (
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed, names, stand
 from tests.end_to_end.stand import until
-from tests.real_etcd import binary
+from tests.end_to_end.writer import Writer
+from tests.real_etcd import PATIENCE, binary
 
 
 def last_line(output: str) -> str:
     return output.strip().splitlines()[-1]
+
+
+@pytest.mark.long
+def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) -> None:
+    """The tcp front moves its clients first.  A leader transfer is left out, as etcd drops the
+    writes that arrive during it."""
+    with (
+        local_cluster(tmp_path, "-agents=4") as here,
+        proxy(here.stand.master, VERSION, "-front=tcp") as through,
+    ):
+        through.put("key", "ready")
+        follower = next(m["name"] for m in here.stats()["members"] if not m["leader"])
+        with Writer([through.url], rate=100, threads=6, timeout=PATIENCE) as writer:
+            here.ctl("replace", follower, "-wait")
+            here.ctl("defrag")
+            here.ctl("resize", "1", "-wait")
+            writer.wait_for(100)
+        assert writer.failures == []
 
 
 @pytest.mark.long

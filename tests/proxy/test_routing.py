@@ -223,3 +223,17 @@ def test_an_etcd_front_restarts_only_for_a_lasting_failure_that_it_overlooks(kin
     assert len(world.fronts) == 1
     world.run(10)
     assert world.accept == used
+
+
+def test_a_member_is_drained_only_while_it_serves_and_another_can_take_its_clients():
+    world = World()
+    world.advise(draining=ids(2), leaving=ids(1, 2, 3))
+    world.run(3)
+    assert (world.accept, numbers(world.model.routes.drain), world.closed) == ({1, 3}, {2}, set())
+    world.advise(draining=ids(2), not_serving=ids(2))
+    world.run(3)
+    assert not world.model.routes.drain
+    world.advise(draining=ids(2))
+    world.set(Condition.DOWN, 1, 3)
+    world.run(3)
+    assert (world.accept, world.model.routes.drain) == ({2}, set())

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.client_drain import wait_for_drain
 from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import learner_timeout
@@ -188,7 +189,18 @@ def _continue_removal(
         meant_to_leave_healthy = change.planned and may_leave(model.record, member)
         if not meant_to_leave_healthy:
             return _cancel_removal(context, member)
+    if member is not None and change.planned and (serves or _awaits_first_probe(model, member)):
+        # The member was drained before the change was saved, but perhaps by another scheduler.
+        context, must_wait = wait_for_drain(context, member)
+        if must_wait:
+            return context
     return gate.remove_member(context, entry, change.member, _member_to_contact(model, state))
+
+
+def _awaits_first_probe(model: Model, member: Member) -> bool:
+    """Return whether this scheduler has yet to learn if `member` answers."""
+    view = model.member_view(member.name)
+    return view.latest is None and view.failing_since is None and not model.has_exited(member)
 
 
 def _cancel_removal(context: Context, member: Member | None) -> Context:

@@ -9,8 +9,9 @@ saved: a scheduler that takes over waits again.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.membership.departure import member_in_planned_removal
+from etcdmesos.cluster.membership.departure import member_in_planned_removal, next_to_leave
 from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import ClientDrain, Context, Model
@@ -41,6 +42,13 @@ def is_draining(model: Model, member: Member, now: float) -> bool:
         or member.name == member_in_planned_removal(model.record)
         or defragmenting(model, member)
     )
+
+
+def drains_before_removal(model: Model, now: float) -> bool:
+    """Return whether a healthy cluster is draining the voter that it removes next."""
+    state = assess(model, now)
+    member = next_to_leave(model, state)
+    return state.healthy and member is not None and _drain_of(model, member, now) is not None
 
 
 def drain_blocker(model: Model, now: float) -> Reason | None:

@@ -18,6 +18,7 @@ from etcdmesos.cluster.membership.changes import (
     request_add_learner,
     request_member_list,
 )
+from etcdmesos.cluster.membership.client_drain import drains_before_removal, wait_for_drain
 from etcdmesos.cluster.membership.leader_transfer import transfer_leadership_before_stop
 from etcdmesos.cluster.membership.next_change import (
     Blocked,
@@ -59,7 +60,9 @@ def plan_membership(context: Context) -> Context:
     new_change = planned.model.record.change
     member_removed = len(planned.model.record.members) < len(context.model.record.members)
     if old_change == new_change and not member_removed:
-        return planned
+        was_draining = drains_before_removal(context.model, context.now)
+        drain_began = not was_draining and drains_before_removal(planned.model, context.now)
+        return planned.check_again() if drain_began else planned
     if new_change is None:
         # The change is over.  Save that first, and begin the next one in a step of its own.
         planned = planned.wake_by(context.now + NEXT_STEP_DELAY)
@@ -148,6 +151,11 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
         transferring = transfer_leadership_before_stop(context, upcoming.member, state)
         if transferring is not None:
             return transferring
+        if upcoming.planned:
+            # Wait before the change is saved, so that a failure meanwhile is repaired as usual.
+            context, must_wait = wait_for_drain(context, upcoming.member)
+            if must_wait:
+                return context
     if isinstance(upcoming, Repair) and _removes_possibly_live_voter(model, upcoming):
         assert upcoming.member is not None
         context, must_wait = wait_for_backup(context, upcoming.member, state)

@@ -244,6 +244,8 @@ def _reconfiguring_reasons(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(_CHANGE_CODES[change.kind], member=member_name, said=failure)
     elif (joining := learner(model.record)) is not None:
         yield Reason(Code.WAITING_FOR_LEARNER, member=joining.name, said=failure)
+    elif (draining := drain_blocker(model, now)) is not None:
+        yield draining
     yield _serving_count_reason(model, health, now)
     yield from move_reasons(model)
     yield from _requested_change_reasons(model, now)
