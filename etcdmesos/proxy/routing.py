@@ -143,10 +143,14 @@ def routes(checks: Checks, avoided: Set[str], draining: Set[str] = frozenset()) 
     degraded = [
         endpoint for endpoint, health in checks.items() if health.condition is Condition.DEGRADED
     ]
+    # A draining member is no better place, so its checks do not count against the others.
+    alternatives = {endpoint: checks[endpoint] for endpoint in staying}
     return Routes(
         accept=tuple(sorted(preferred or staying or passing or degraded)),
         keep=frozenset(
-            endpoint for endpoint, health in checks.items() if not should_disconnect(health, checks)
+            endpoint
+            for endpoint, health in checks.items()
+            if not should_disconnect(health, alternatives)
         ),
         drain=frozenset(
             endpoint for endpoint in checks if staying and endpoint.member_id in draining

@@ -234,6 +234,6 @@ def test_a_member_is_drained_only_while_it_serves_and_another_can_take_its_clien
     world.run(3)
     assert not world.model.routes.drain
     world.advise(draining=ids(2))
-    world.set(Condition.DOWN, 1, 3)
-    world.run(3)
-    assert (world.accept, world.model.routes.drain) == ({2}, set())
+    world.set(Condition.UNRESPONSIVE, 1, 3)
+    world.run(5)
+    assert (world.accept, world.model.routes.drain, world.closed) == ({2}, set(), set())

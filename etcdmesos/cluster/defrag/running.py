@@ -15,6 +15,7 @@ from etcdmesos.cluster.health.space import database_usages
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.client_drain import wait_for_drain
 from etcdmesos.cluster.membership.next_change import next_change
+from etcdmesos.cluster.membership.planned_restart import next_member_to_stop
 from etcdmesos.cluster.membership.replacement import Repair
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import Assessment, assess
@@ -155,8 +156,9 @@ def _defragment_next_member(context: Context, run: DefragRun, state: Assessment)
     member = next((m for m in candidates if m.name != backup_source), None)
     if member is None:
         return context
-    if isinstance(next_change(context.model, state, context.now), Repair):
-        return context  # a removal goes first, and only one member is drained at a time
+    repair_is_due = isinstance(next_change(context.model, state, context.now), Repair)
+    if repair_is_due or next_member_to_stop(context.model, state, context.now):
+        return context  # these go first, and only one member is drained at a time
     if not _has_nospace_alarm(state):  # during the alarm, a drain would only prolong the outage
         context, must_wait = wait_for_drain(context, member)
         if must_wait:

@@ -1,7 +1,8 @@
 """This module gives the proxies time to move their clients off a member that will stop answering.
 
 etcd fails the requests in progress on a member that is removed, and blocks them on one that is
-defragmented.  So /stats first shows the member as draining.  It keeps serving and voting meanwhile.
+defragmented.  At a restart it sends gRPC clients away in time, but not HTTP/1 clients.  So /stats
+first shows the member as draining.  It keeps serving and voting meanwhile.
 
 The wait has a fixed length, because the scheduler cannot trust what proxies report.  It is not
 saved: a scheduler that takes over waits again.
@@ -33,6 +34,15 @@ def wait_for_drain(context: Context, member: Member) -> tuple[Context, bool]:
     drain = ClientDrain(member=member.name, done_at=done_at, expires_at=max(now, done_at) + seconds)
     context = context.update(client_drain=drain)
     return (context.wake_by(done_at), True) if now < done_at else (context, False)
+
+
+def drain_in_advance(context: Context, member: Member) -> Context:
+    """Drain `member` while the caller waits for something else, unless another is being drained."""
+    drain = context.model.client_drain
+    if drain is not None and drain.member != member.name and context.now < drain.expires_at:
+        return context
+    context, _ = wait_for_drain(context, member)
+    return context
 
 
 def is_draining(model: Model, member: Member, now: float) -> bool:

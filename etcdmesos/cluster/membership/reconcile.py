@@ -184,11 +184,20 @@ def _start_prepared_change(context: Context, upcoming: NextChange, state: Assess
         case Blocked(until=float(until)):
             return context.wake_by(until)
         case None if (member := next_member_to_stop(context.model, state, context.now)) is not None:
-            return transfer_leadership_before_stop(context, member, state) or stop_for_restart(
-                context, member
-            )
+            return _start_restart(context, member, state)
         case _:
             return context
+
+
+def _start_restart(context: Context, member: Member, state: Assessment) -> Context:
+    """Move the leadership and the clients away from `member`, and then stop it."""
+    if (transferring := transfer_leadership_before_stop(context, member, state)) is not None:
+        return transferring
+    if member.name in state.agreeing:
+        context, must_wait = wait_for_drain(context, member)
+        if must_wait:
+            return context
+    return stop_for_restart(context, member)
 
 
 def _removes_possibly_live_voter(model: Model, repair: Repair) -> bool:

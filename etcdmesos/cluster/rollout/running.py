@@ -14,6 +14,7 @@ from attrs import evolve
 
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
 from etcdmesos.cluster.backups.before_changes import ask_for_backup, is_backed_up, wait_for_backup
+from etcdmesos.cluster.membership.client_drain import drain_in_advance
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.membership.planned_restart import in_restart_order, planned_restart_blocker
 from etcdmesos.cluster.queries.health import assess
@@ -128,7 +129,7 @@ def plan_rollout(context: Context) -> Context:
         return context.update_record(rollout=finished)
     settled_at = next_step_at(model, context.now)
     if context.now < settled_at:
-        return context.wake_by(settled_at)
+        return drain_in_advance(context, member).wake_by(settled_at)
     if rollout_backup_blocker(model, context.now) is not None:
         return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
     if is_backed_up(model, context.now):
