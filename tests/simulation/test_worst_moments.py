@@ -63,6 +63,8 @@ def test_who_is_to_restart_waits_until_the_others_are_a_quorum() -> None:
     world = a_restart_would_cost_the_quorum()
     assert len(by_name(world)) == 3
     settle(world)
+    world.run(10.0)  # its clients are drained first
+    settle(world)
     assert phase(world) == "healthy"
     last = durable(world).members[-1]
     assert [one.id for one in last.tasks] == [f"{AHEAD}-2"]

@@ -300,9 +300,9 @@ class ClientDrain:
 
     member: str
     done_at: float
-    """When the member may be removed or defragmented."""
+    """When the member may be removed, restarted or defragmented."""
     expires_at: float
-    """When clients may return, if neither has begun."""
+    """When clients may return, unless the operation still needs the drain."""
 
 
 @frozen(kw_only=True)

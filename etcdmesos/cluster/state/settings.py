@@ -348,7 +348,7 @@ class Settings:
     unsettled_limit: float = 6.0
     """How long such a change is retried at that rate, before the backoff applies."""
     drain_seconds: float = 5.0
-    """How long clients get to leave a member before its planned removal or defragmentation.
+    """How long clients get to leave a member before a planned removal, restart or defrag.
 
     A proxy asks the scheduler every 2 s, and requests in progress need the rest.
     """

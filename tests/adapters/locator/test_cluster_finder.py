@@ -352,13 +352,16 @@ def test_certificates_that_are_being_renewed_are_read_again_next_time() -> None:
 def test_without_a_certificate_the_scheduler_lists_the_voters(servers, another) -> None:
     url = f"https://127.0.0.1:{free_port()}"
     voter = {"name": "m", "role": "voter", "clientURL": url, "peerURL": url, "serving": True}
-    changes = [{}, {"serving": False}, {"leaving": "drain"}, {"role": "learner"}, {"corrupt": True}]
+    leaving = {"leaving": "drain", "draining": True}
+    changes = [{}, {"serving": False}, leaving, {"role": "learner"}, {"corrupt": True}]
     members = [{**voter, "id": str(number), **change} for number, change in enumerate(changes)]
     active = scheduler(servers, another, members=members)
     wanted = Wanted(cluster_name="c", framework_name="etcd-c", admin_urls=(active.address,))
     search = ClusterFinder(wanted, FixedMaster(master(servers).address), tls_passthrough=True)
     assert [voter.id for voter in search.find().voters] == ["0", "1", "2"]
-    assert search.advice == Advice(not_serving=frozenset("1"), leaving=frozenset("2"))
+    assert search.advice == Advice(
+        not_serving=frozenset("1"), leaving=frozenset("2"), draining=frozenset("2")
+    )
     active.bodies.clear()
     with pytest.raises(NotFound, match="needs a running scheduler") as failure:
         search.find()
