@@ -91,6 +91,8 @@ class Cluster:
     members: list[dict[str, Any]] = field(factory=list)
     newest_since: float = inf
     """Since when all members run the newest etcd, whose tools raise revisions in a new cluster."""
+    needs_rollout: bool = False
+    """Whether the record was rebuilt since the last rollout, and lacks the executors' versions."""
     old_records: list[bytes] = field(factory=list)
     """Backups of ZooKeeper."""
     corruption: Corruption = field(factory=Corruption)
@@ -116,6 +118,7 @@ class Cluster:
         while self.schedulers:
             self.schedulers.pop().daemon.end(signal.SIGTERM)
         self.schedulers.append(self._scheduler("-rebuild-record"))
+        self.needs_rollout = True
         self.until("healthy")
         self.start_schedulers()
 

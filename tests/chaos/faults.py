@@ -471,14 +471,15 @@ class Faults:
             count = self.random.randrange(500, 5000)
             cluster.restart_schedulers("-etcd-option", f"snapshot-count={count}")
         cluster.order("rollout", "start")
+        cluster.needs_rollout = False
         yield
 
     def cluster_rolled_back(self) -> Fault:
         """The operator restores a backup over the running cluster."""
         cluster = self.cluster
         cluster.settle()
-        if cluster.newest_since > time.monotonic():
-            # Only the tools of the newer etcd can do this.
+        if cluster.newest_since > time.monotonic() or cluster.needs_rollout:
+            # This needs the tools of the newer etcd, and executors that are known to support it.
             print("; first ", end="")
             self.strike("cluster_rolled_out")
             cluster.settle()
