@@ -241,6 +241,18 @@ def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
     assert_restarted_with_every_write(world)
 
 
+def test_a_record_from_the_bootstrap_keeps_the_sandboxes_of_killed_executors() -> None:
+    world = on_volumes(volume_size=0.0)
+    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+    world.mesos.kill_master()  # so that the failures are reported after the rollback
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    world.run(2.0)
+    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
+    world.mesos.start_master()
+    assert_restarted_with_every_write(world)
+
+
 def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
     world = on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)

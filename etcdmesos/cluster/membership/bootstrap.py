@@ -295,8 +295,9 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
     if has_started:
         may_have_kept_running = not master_states.isdisjoint({*MAY_RUN, TaskState.GONE})
         return may_have_kept_running or _exited_unobserved(model, member)
-    if member.volume and _exited_unobserved(model, member):
-        # A record that was rolled back does not show that the member started.  Only its volume can.
+    executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in statuses(model, member))
+    if (member.volume or executor_ran) and _exited_unobserved(model, member):
+        # A record that was rolled back does not show that the member started.  Only its disk can.
         return True
     # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
     # and does not know the task, the task was never launched.

@@ -51,16 +51,13 @@ class ProxyRestarted(Fault):
 
 @frozen(kw_only=True)
 class ProxyRestartedWithoutRecord(Fault):
-    """The record is lost or rolled back while the cluster serves, and the proxy restarts.  The
-    operator takes minutes to start a scheduler with -rebuild-record."""
+    """The record is lost or rolled back, and the proxy restarts.  The operator takes minutes to
+    start a scheduler with -rebuild-record."""
 
     group = "proxy"
 
     def available(self, world: World) -> bool:
-        if world.proxy is None:
-            return False
-        serves = any(map(world.observer.clients.commits, world.etcd.processes))
-        return serves and RecordRolledBack(pick=0, seconds=0.0).available(world)
+        return world.proxy is not None and RecordRolledBack(pick=0, seconds=0.0).available(world)
 
     def inject(self, world: World) -> None:
         assert world.proxy is not None
