@@ -180,6 +180,22 @@ def until(condition: Any, what: str, pause: float = 0.1) -> Any:
     return waiting.until(condition, what, pause, ignoring=unanswered)
 
 
+def state_after_startup(master: str) -> dict[str, Any]:
+    """Return the master's state, once none of its tasks is still starting.
+
+    A cluster can be healthy before that.  The scheduler probes etcd itself, whereas a task becomes
+    TASK_RUNNING only after its executor's next probe.
+    """
+
+    def state_if_started() -> dict[str, Any] | None:
+        state = json.loads(get(master, "/state")[1])
+        tasks = [task for framework in state["frameworks"] for task in framework["tasks"]]
+        starting = any(task["state"] in ("TASK_STAGING", "TASK_STARTING") for task in tasks)
+        return None if starting else state
+
+    return until(state_if_started, "all tasks have started")
+
+
 def processes_below(folder: Path) -> list[str]:
     """Command lines of all processes whose working folder or arguments are below `folder`."""
     found = []

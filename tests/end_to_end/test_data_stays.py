@@ -10,12 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from typing import Any
 
 from etcdmesos.executor.settings import RESTARTS_MAX
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.schedulers import Stand, healthy, on
-from tests.end_to_end.stand import executor_process, get, until
+from tests.end_to_end.stand import executor_process, get, state_after_startup, until
 from tests.quiet_server import QuietServer
 from tests.real_mesos import mesos, needed
 from tests.small_disk import fill, small_disk
@@ -33,10 +32,10 @@ def write(client_url: str) -> None:
         put(client_url, key, value)
 
 
-def running_tasks(here: Stand) -> dict[str, dict[str, Any]]:
-    """The last status of each task that runs, as the master has it."""
-    tasks = json.loads(get(here.master, "/tasks")[1])["tasks"]
-    return {one["id"]: one["statuses"][-1] for one in tasks if one["state"] == "TASK_RUNNING"}
+def running_tasks(here: Stand) -> set[str]:
+    """Return the IDs of the tasks that the master lists as running."""
+    [framework] = state_after_startup(here.master)["frameworks"]
+    return {task["id"] for task in framework["tasks"] if task["state"] == "TASK_RUNNING"}
 
 
 def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
@@ -52,6 +51,8 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
     ):
         scheduler = here.scheduler(*flags)
         before = healthy(scheduler)
+        # Wait for TASK_RUNNING now, because an agent with a full disk may never forward it.
+        assert running_tasks(here) == {"etcd-1-1"}
         url = before["members"][0]["clientURL"]
         write(url)
         # etcd's log is moved off the disk, so that the test can count its starts.
@@ -76,7 +77,7 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
         (disk / "filler").unlink()
         assert until(lambda: keys(url, PREFIX), "etcd serves") == WRITTEN
         assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
-        assert list(running_tasks(here)) == ["etcd-1-1"]
+        assert running_tasks(here) == {"etcd-1-1"}
 
 
 @contextmanager
@@ -114,7 +115,7 @@ def test_a_peer_that_replays_its_log_proves_no_removal(tmp_path: Path) -> None:
         scheduler = here.scheduler()
         before = healthy(scheduler)
         first, _, third = before["members"]
-        tasks = set(running_tasks(here))
+        tasks = running_tasks(here)
         executor = executor_process(tmp_path, third["name"])
         etcds = here.etcds(*(member["name"] for member in before["members"]))
         os.kill(executor, signal.SIGSTOP)
@@ -129,4 +130,4 @@ def test_a_peer_that_replays_its_log_proves_no_removal(tmp_path: Path) -> None:
         finally:
             os.kill(executor, signal.SIGCONT)
         assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
-        assert set(running_tasks(here)) == tasks
+        assert running_tasks(here) == tasks

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import socket
 import subprocess
@@ -20,7 +19,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.tasks import task_info
 from tests.cluster import make
-from tests.end_to_end.stand import get, local
+from tests.end_to_end.stand import local, state_after_startup
 from tests.free_ports import free_port
 from tests.mesos_dns import DnsServer, srv_records, target
 from tests.real_etcd import PATIENCE, PATIENT, binary
@@ -144,7 +143,7 @@ def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> Non
         printed = shlex.split(daemon.wait_for_part("--endpoints="))
         files = [flag for flag in printed if flag.startswith(("--cacert", "--cert", "--key"))]
         with (
-            closing(_dns(json.loads(get(master, "/state")[1]))),
+            closing(_dns(state_after_startup(master))),
             socket.create_server(("127.0.0.1", 0)) as ours,
         ):
             # Where it finds nobody it asks --endpoints, whose default may be somebody else's etcd.

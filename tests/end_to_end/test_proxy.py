@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from contextlib import ExitStack
@@ -19,7 +18,7 @@ from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.proxies import Proxy, proxy, watching
 from tests.end_to_end.schedulers import PROBES, VERSION, Stand, healthy, stand
-from tests.end_to_end.stand import destroy, get, processes_below, stats, until
+from tests.end_to_end.stand import destroy, processes_below, state_after_startup, stats, until
 from tests.end_to_end.writer import PREFIX, Writer
 from tests.mesos_dns import srv_records
 from tests.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
@@ -81,7 +80,7 @@ def test_all_members_are_replaced_one_after_the_other(
 def _is_in_dns(master: str, admin: str) -> None:
     """Peers under the name that `etcd --discovery-srv` looks for, and they alone: with client ports
     among them it would form a cluster of twice the size."""
-    records = srv_records(json.loads(get(master, "/state")[1]))
+    records = srv_records(state_after_startup(master))
     members = stats(admin)["members"]
     peers = {(m["host"], m["rpcPort"]) for m in members}
     clients = {(m["host"], m["clientPort"]) for m in members}
