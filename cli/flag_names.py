@@ -120,6 +120,7 @@ OF_ANY_PROGRAM = (
     "put-back",
     "reason",
     "rebuild-record",
+    "repair-slow-members",
     "reseed-policy",
     "reseed-timeout",
     "restore",

@@ -94,6 +94,9 @@ FLAGS = (
         _flag("auto-defrag", f.boolean, "defragment members that are near their quota, and also "
               "compact all history when etcd rejects writes (NOSPACE); if false, run "
               "etcd-mesos-ctl defrag yourself"),
+        _flag("repair-slow-members", f.boolean, "move leadership and clients away from a member "
+              "that is slow or applies no writes, and replace it if that lasts; if false, such a "
+              "member is only reported"),
         _flag("compare-interval", f.duration, "how often to compare the members' data to detect "
               "corruption; 0 disables all comparisons, including those made for backups",
               usual_minimum=60),

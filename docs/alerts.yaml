@@ -52,7 +52,7 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: clients can write, but a member has been missing or damaged for 10 minutes"
+          summary: "{{ $labels.job }}: clients can write, but a member has been missing, slow or damaged for 10 minutes"
           action: "`etcd-mesos-ctl status` names the member, and shows what blocks the repair.
             Runbook: `etcd-mesos-ctl explain EtcdClusterAtRisk`"
           runbook_url: docs/guide/runbooks.md#etcdclusteratrisk
@@ -236,6 +236,15 @@ groups:
           action: "`etcd-mesos-ctl status` names the member; repair the disk or replace the member.
             Runbook: `etcd-mesos-ctl explain EtcdSlowDisk`"
           runbook_url: docs/guide/runbooks.md#etcdslowdisk
+      - alert: EtcdSlowMember
+        expr: max by (job) (etcd_mesos_findings{name="slow_member"}) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a member responds much later than the others"
+          action: "`etcd-mesos-ctl status` names the member; check the CPU and memory of its machine.
+            Runbook: `etcd-mesos-ctl explain EtcdSlowMember`"
+          runbook_url: docs/guide/runbooks.md#etcdslowmember
       - alert: EtcdNearQuota
         expr: max by (job) (etcd_mesos_findings{name="near_quota"}) > 0
         for: 2m

@@ -29,6 +29,7 @@ discovery.md: reference/discovery.md
 discovery.md#the-library: library/discovery.md
 discovery.md#the-proxy: guide/applications.md#the-proxy
 etcd.md: reference/etcd.md
+etcd.md#slow-disks: reference/slow-members.md
 etcd.md#users-and-roles: guide/security.md#users-and-roles
 getting-started.md: guide/getting-started.md
 http-api.md: reference/http-api.md

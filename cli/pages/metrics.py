@@ -20,7 +20,7 @@ Base your own alerts on `etcd_mesos_verdict`.  `etcd_mesos_writable` and `etcd_m
 also 0 while the verdict is unknown, as it is on a standby.
 
 Other pages explain the [verdicts](../guide/monitoring.md#status), the
-[findings](codes.md#findings), the [quota](etcd.md#the-quota) and [slow disks](etcd.md#slow-disks).
+[findings](codes.md#findings), the [quota](etcd.md#the-quota) and [slow members](slow-members.md).
 Timestamps are Unix times.
 """
 

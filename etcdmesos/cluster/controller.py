@@ -42,7 +42,7 @@ from etcdmesos.cluster.membership import (
     maintenance,
     reconcile,
     relaunch,
-    slow_leader,
+    slow_members,
 )
 from etcdmesos.cluster.membership.client_drain import drains_before_removal
 from etcdmesos.cluster.membership.restartable import next_restart
@@ -239,7 +239,7 @@ def rollback_requested(context: Context) -> bool:
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *handlers.MODULES,
     *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks),
-    *(bootstrap, expiry, log_checks, maintenance, reconcile, relaunch, slow_leader),
+    *(bootstrap, expiry, log_checks, maintenance, reconcile, relaunch, slow_members),
     *(backup_retention, backups, change_log, checks, drills, endings, schedule, survey),
     *(newer, quorum_watch, reseeding, retention),
     *(restore_results, restoring, rollback, starting),

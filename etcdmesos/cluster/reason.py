@@ -117,6 +117,10 @@ class Code(enum.Enum):
         "losing data with etcd-mesos-ctl {command}"
     )
     DISKS_FULL = "{members} ran out of disk space, but lost no data: free disk space on {hosts}"
+    DISKS_TOO_SLOW = (
+        "waiting for the slow disks of {members}, which have lost no data: find out what slows "
+        "them down"
+    )
     ETCD_CRASHES = (
         "etcd keeps failing on {members}, whose data may be intact: fix the cause (see "
         "etcd-mesos-ctl logs), or run etcd-mesos-ctl reseed"
@@ -402,10 +406,16 @@ class Code(enum.Enum):
     MEMBER_DISAGREES = "{member} last reported a different leader ({leader}, term {term})"
     MEMBER_BEHIND = "{member} has applied {applied} of {committed} committed entries"
     MEMBER_STUCK = (
-        "{member} has been stuck for {seconds:g} s, with {applied} of {committed} entries applied"
+        "{member} has been stuck for over {seconds:g} s, with {applied} of {committed} entries "
+        "applied"
     )
-    DISK_SLOW = "the disk of {member} on {hostname} is slow: an fsync takes {milliseconds} ms"
+    DISK_SLOW = "the disk of {member} on {hostname} is slow[: an fsync takes {milliseconds} ms]"
     LEADER_DISK_SLOW = "moving leadership to {member}, because the leader's disk is slow"
+    MEMBER_SLOW = (
+        "{member} on {hostname} is much slower than the other members: it takes {milliseconds} ms "
+        "to respond"
+    )
+    LEADER_SLOW = "moving leadership to {member}, because the leader is slow"
 
     # Corruption
     ALARM_CORRUPT = "etcd has raised CORRUPT[ for {member}] and refuses writes: {remedy}"

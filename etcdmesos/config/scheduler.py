@@ -62,6 +62,7 @@ class SchedulerConfig(TargetConfig, MasterConfig):
     etcd_credentials_file: str = ""
     auto_compaction_retention: str = ""
     auto_defrag: bool = False
+    repair_slow_members: bool = True
     compare_interval: float = 600.0
     plain_metrics: bool = False
     rolling_update: Literal["manual", "auto", "off"] = "manual"

@@ -19,6 +19,7 @@ from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.cluster.state.constraints import parse as parse_constraints
 from etcdmesos.cluster.state.settings import (
+    PROBE_JITTER,
     Artifacts,
     ReseedPolicy,
     RollingUpdate,
@@ -114,9 +115,11 @@ class SchedulerSetup:
             earlier_quota_bytes=options.quota.earlier_default,
             refuse=config.mesos_offer_refuse_seconds,
             probe_interval=config.probe_interval_seconds,
+            probe_jitter=PROBE_JITTER,
             member_timeout=config.member_timeout,
             compare_interval=config.compare_interval,
             auto_defrag=config.auto_defrag,
+            repair_slow_members=config.repair_slow_members,
             rolling_update=RollingUpdate(config.rolling_update),
             allow_mixed_versions=config.allow_mixed_versions,
             auto_reseed=config.auto_reseed,

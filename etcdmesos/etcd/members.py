@@ -58,6 +58,11 @@ class MemberHealth:
     errors: tuple[str, ...] = field(default=(), converter=_limit_errors)
     defragmenting: bool = False
     """Whether the member is being defragmented.  It answers no client until that is finished."""
+    database_blocked: bool = field(default=False, repr=False)
+    """Whether etcd runs, but its database did not respond in time, as during a slow fsync.
+
+    The alarms are then unknown.
+    """
 
     @property
     def serving_voter(self) -> bool:

@@ -23,6 +23,8 @@ class Advice:
     leaving: frozenset[str] = frozenset()
     draining: frozenset[str] = frozenset()
     """These members are about to stop answering, so their current clients should move too."""
+    slow: frozenset[str] = frozenset()
+    """These draining members are slow and will not stop, so the proxy must disconnect the rest."""
 
 
 @frozen(kw_only=True)
@@ -121,5 +123,10 @@ def _parse_advice(members: Mapping[str, Any]) -> Advice:
         ),
         draining=frozenset(
             member_id for member_id, member in members.items() if member.get("draining")
+        ),
+        slow=frozenset(
+            member_id
+            for member_id, member in members.items()
+            if member.get("draining") and member.get("slow")
         ),
     )

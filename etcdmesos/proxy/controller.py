@@ -37,6 +37,10 @@ def handle_cluster_found(context: Context, event: proxy.ClusterFound) -> Context
     uses_tls = any(url.startswith("https:") for url in cluster.client_urls)
     return _with_cluster(context, cluster).update(
         advice=event.advice,
+        slow_since={
+            member_id: context.model.slow_since.get(member_id, context.now)
+            for member_id in event.advice.slow
+        },
         scheduler_failure=event.scheduler_failure,
         found_at=context.now,
         lookup_failure="",
@@ -242,17 +246,29 @@ def _members_to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
     """Return the IDs of failing members that etcd's proxy or gateway would not avoid by itself.
 
     All of these servers skip a member that is down.  Only grpc-proxy skips an unresponsive member,
-    and none skips a member without a leader.  All members fail during an election, so a member
-    counts only if it has failed for some time while another was healthy.
+    and none skips one that is slow or has no leader.  All members fail during an election, so a
+    member counts only if it has failed for some time while another was healthy.
     """
     undetected_conditions = {Condition.NO_LEADER}
     if model.settings.front.kind_for(cluster) is not proxy.FrontKind.GRPC_PROXY:
         undetected_conditions.add(Condition.UNRESPONSIVE)
-    return frozenset(
+    return _slow_members_to_abandon(model) | frozenset(
         endpoint.member_id
         for endpoint, health in model.checks.items()
         if health.condition in undetected_conditions
         and routing.failed_alone(health, model.checks, routing.LONG_TOLERANCE_SECONDS)
+    )
+
+
+def _slow_members_to_abandon(model: Model) -> frozenset[str]:
+    """Return the IDs of the slow members whose clients have had time to move, and can do so."""
+    passing = {endpoint.member_id for endpoint, health in model.checks.items() if health.passing}
+    if not passing - model.advice.draining:
+        return frozenset()
+    return frozenset(
+        member_id
+        for member_id, since in model.slow_since.items()
+        if model.found_at - since >= routing.LONG_TOLERANCE_SECONDS
     )
 
 
@@ -345,7 +361,13 @@ def set_routes(context: Context) -> Context:
     avoided = model.advice.not_serving | model.advice.leaving
     # A member that fails while it is drained loses its clients like any other.
     draining = model.advice.draining - model.advice.not_serving
-    routes = routing.routes(model.checks, avoided, draining)
+    abandoned = _slow_members_to_abandon(model)
+    checks = {
+        endpoint: health
+        for endpoint, health in model.checks.items()
+        if endpoint.member_id not in abandoned
+    }
+    routes = routing.routes(checks, avoided, draining)
     if routes == model.routes or model.under_way(proxy.SetRoutes):
         return context
     return context.ask(proxy.SetRoutes(routes=routes))

@@ -70,7 +70,9 @@ class Etcd:
         if isinstance(asked, c.ProbeMember | c.ProbeProgress) and asked.member in distrusting:
             return e.CommandFailed(command=asked, reason="TLS: sslv3 alert certificate expired")
         if isinstance(asked, c.ProbeProgress):
-            if "progress" in self.options:
+            # `progress=slow`: a write takes longer than the usual timeout.
+            waits_long_enough = asked.patient and self.options.get("progress") == "slow"
+            if "progress" in self.options and not waits_long_enough:
                 return e.CommandFailed(command=asked, reason="timed out")
             self.committed += 1
             return e.ProgressMade(member=asked.member, user_token=self.options.get("token", ""))
@@ -180,7 +182,13 @@ class Etcd:
             says = evolve(says, defragmenting=True)
         if self.options.get("behind") == probe.member:
             says = evolve(says, applied_index=self.committed * 8 // 10)
-        return e.MemberProbed(member=probe.member, health=says, fsyncs=self._fsyncs(probe))
+        if probe.member in self.options.get("blocked", "").split(","):
+            says = evolve(says, database_blocked=True, alarms=())
+        # `delay-etcd-2=300`: it takes that many milliseconds to respond.
+        delay = float(self.options.get(f"delay-{probe.member}", 1)) / 1000 if probe.timed else None
+        return e.MemberProbed(
+            member=probe.member, health=says, fsyncs=self._fsyncs(probe), delay=delay
+        )
 
     def _fsyncs(self, probe: c.ProbeMember) -> Fsyncs | None:
         """One fsync for each probe.  `fsync-etcd-2=300`: it takes that many milliseconds."""

@@ -176,6 +176,7 @@ def test_the_names_never_change() -> None:
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
         "reseed_space",
         "auth_tokens",
+        "slow_member",
         "proxy_certificate",
         "earlier_cluster",
     }

@@ -75,7 +75,7 @@ GROUPS = (
             ),
             Metric(
                 "member_fsync_seconds",
-                "Mean time of an fsync of the write-ahead log in the last minute",
+                "Mean time of an fsync of the write-ahead log in the last four readings",
                 _MEMBER,
             ),
         ),

@@ -16,7 +16,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.restore import CLOSED
-from etcdmesos.cluster.status import backups, disks, report
+from etcdmesos.cluster.status import backups, performance, report
 from etcdmesos.cluster.status.change_log import unstored_seconds
 from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.cluster.status.proxies import SeenProxy
@@ -95,7 +95,7 @@ def _members(model: Model, now: float) -> Iterator[Sample]:
     for row in report.members(model, now):
         yield "member_serving", row["serving"], row["name"], row["hostname"]
         yield "member_db_bytes", row["dbSize"], row["name"], row["hostname"]
-    latencies = disks.fsync_latencies(model, now)
+    latencies = performance.fsync_latencies(model, now)
     space_by_member = {space.member: space for space in database_usages(model, now)}
     for member in model.record.members:
         labels = member.name, member.hostname

@@ -744,7 +744,8 @@ components:
           description: The member's stage of life
           enum: [adding, launching, joining, voter, removing]
         leaving: {type: string, description: "Why it is being replaced, such as operator; empty if it is not"}
-        draining: {type: boolean, description: "Whether clients should leave it, because of its planned removal, restart or defragmentation"}
+        draining: {type: boolean, description: "Whether clients should leave it, because it is slow, or for its planned removal, restart or defragmentation"}
+        slow: {type: boolean, description: Whether it is much slower than the other members}
         renewal: {type: string, description: "Why it is being restarted, such as operator; empty if it is not"}
         serving: {type: boolean, description: Whether clients should use it}
         corrupt: {type: boolean, description: Its data differs from that of a majority}

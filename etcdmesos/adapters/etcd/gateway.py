@@ -25,7 +25,7 @@ from etcdmesos.adapters.etcd.http import (
     host_and_port,
 )
 from etcdmesos.adapters.etcd.without_login import (
-    health_told_to_all,
+    health_without_login,
     keys_told_to_all,
     list_told_to_all,
     quota_told_to_all,
@@ -69,8 +69,10 @@ _NOT_PROPOSED = (
 _PARTS = 8
 """Such a part of the time is enough for Status, where it may wait for nothing but a token."""
 _MOST = 3 / 4
-"""Such a part is for Status elsewhere; in the rest a member may say that it is being defragmented,
-which keeps it from answering anybody."""
+"""The share of the timeout for Status without a token.  The rest is for the pages that still
+respond during a defragmentation or a slow fsync."""
+_CLOCK_TOLERANCE_SECONDS = 0.05
+"""A request may time out this much early, because gRPC timeouts are rounded."""
 _LOGIN_SECONDS = 20.0
 """For one login, a slow hash."""
 _FOR_A_USER = b"CommonName of client"
@@ -108,6 +110,16 @@ class Gateway:
         is refused, this is what etcd tells everybody.  No token is asked for, which would need a
         quorum, and a member that waits for the one at hand is not waited for.
         """
+        health = self.probe()
+        if health.database_blocked:
+            raise GatewayError(Outcome.UNKNOWN, f"no answer within {self.timeout:g} s")
+        return health
+
+    def probe(self) -> MemberHealth:
+        """Return the member's status, even if its database is blocked.  Raises GatewayError.
+
+        A member that shows a sign of life within the timeout gets as long again to respond.
+        """
         if self.user is None:
             return self._status("")
         health = self._status(self.user.token)
@@ -126,10 +138,13 @@ class Gateway:
                 raise
             if self.user is not None:
                 self.user.is_refused(token, str(error))
-            health = health_told_to_all(self.client_url, deadline, error, self.tls_identity)
-            if not (error.lacks_access or token or health.defragmenting):
-                raise
-            return health
+            # With a token, Status may only have waited for the member to learn that token.
+            blocked = not (error.lacks_access or token)
+            if blocked and time.monotonic() < patience.until - _CLOCK_TOLERANCE_SECONDS:
+                raise  # it failed, and did not time out
+            return health_without_login(
+                self.client_url, deadline, error, self.tls_identity, blocked=blocked
+            )
 
     def list_members(self, *, itself_will_do: bool = False) -> MemberList:
         """The member list as a quorum has it at this moment.  Raises GatewayError without one.

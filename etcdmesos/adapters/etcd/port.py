@@ -23,6 +23,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError
+from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.without_login import fsyncs_told_to_all
 from etcdmesos.cluster.state.commands import (
@@ -60,6 +61,8 @@ log = logging.getLogger(__name__)
 
 _IMPORT_DELAY = 5.0
 """Seconds after which gRPC is imported in any case, so that a standby is ready to take over."""
+_ETCD_REQUEST_SECONDS = 7.0
+"""With default options, etcd fails a write after this long."""
 
 
 class _ToMembers(Port):
@@ -95,7 +98,7 @@ class EtcdAdapter(_ToMembers):
 
     Calls run side by side, at most `parallel` of them.  Each ends in an event within twice its
     time-out (in seconds): once for waiting, in the worst case, and once for itself.  The resolution
-    of a host name comes on top.
+    of a host name comes on top, and so do the further requests of a probe of a slow member.
     """
 
     carries_out = (
@@ -165,11 +168,8 @@ class EtcdAdapter(_ToMembers):
 
     def _carry_out(self, command: Command, /) -> Event:
         match command:
-            case ProbeMember(member=member):
-                deadline = Deadline.of(self._probe_timeout / 2)
-                health = self._gateway(command, self._probe_timeout).status()
-                fsyncs = self._fsyncs(command, deadline) if command.with_fsyncs else None
-                return MemberProbed(member=member, health=health, fsyncs=fsyncs)
+            case ProbeMember():
+                return self._probe(command)
             case ProbeProgress(member=member):
                 self._show_progress(command)
                 token = self._user.token if self._user else ""
@@ -187,6 +187,18 @@ class EtcdAdapter(_ToMembers):
                 self._change(command)
                 return CommandDone(command=command)
 
+    def _probe(self, command: ProbeMember) -> MemberProbed:
+        """Read the member's status and the requested measurements.  Raises GatewayError."""
+        gateway = self._gateway(command, self._probe_timeout)
+        timeout = self._probe_timeout / 2
+        delay = None
+        if command.timed:
+            # This comes first, because a starved process is fast just after it has responded.
+            delay = response_delay(command.client_url, timeout, gateway.tls_identity)
+        health = gateway.probe()
+        fsyncs = self._fsyncs(command, Deadline.of(timeout)) if command.with_fsyncs else None
+        return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=delay)
+
     def _fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
         """None if they cannot be read in time: they must not fail the probe, or hold it up long."""
         try:
@@ -194,9 +206,11 @@ class EtcdAdapter(_ToMembers):
         except GatewayError:
             return None
 
-    def _show_progress(self, command: ToMember) -> None:
+    def _show_progress(self, command: ProbeProgress) -> None:
         """Return once a quorum has shown that it serves.  Raises GatewayError and BadUsage."""
         timeout, prove = self._progress_timeout, _progress_probe()
+        if command.patient:
+            timeout = max(timeout, _ETCD_REQUEST_SECONDS)
         client_url, tls_identity = command.client_url, self._tls_identity_for(command)
         nobody = self._anonymous(command, timeout)
         try:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -51,23 +52,30 @@ _PEER_URLS = "--initial-advertise-peer-urls"
 _CLIENT_URLS = "--advertise-client-urls"
 
 
-def health_told_to_all(
+def health_without_login(
     client_url: str,
     deadline: Deadline,
     refusal: GatewayError,
     tls_identity: IdentityProvider | None = None,
+    *,
+    blocked: bool = False,
 ) -> MemberHealth:
-    """As Status has it, but of alarms the first alone.  Raises `refusal`, with which Status was
-    refused, when not all of that is told."""
+    """Read what Status would report, but only the first alarm.  Raises `refusal` on a failure.
+
+    Only the alarm needs the member's database.  It is skipped if that is known to be `blocked`.
+    """
     try:
-        said = _variables(client_url, deadline, tls_identity)
-        raft = said["raft.status"]
-        listing = members_at(_option(said["cmdline"], _PEER_URLS)[0], deadline, tls_identity)
+        variables = _variables(client_url, deadline, tls_identity)
+        raft = variables["raft.status"]
+        # The member is alive, so allow it more time.  It must not seem dead because it is slow.
+        deadline = Deadline.of(deadline.seconds)
+        listing = members_at(_option(variables["cmdline"], _PEER_URLS)[0], deadline, tls_identity)
         metrics, version = _metrics(
             ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
         )
         member_id, leader = _id(raft["id"]), _id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
+        alarms = None if blocked or defragmenting else _alarms(client_url, deadline, tls_identity)
         entry = listing.by_id(member_id)
         return MemberHealth(
             cluster_id=listing.cluster_id,
@@ -81,9 +89,9 @@ def health_told_to_all(
             db_size=metrics["etcd_mvcc_db_total_size_in_bytes"],
             db_size_in_use=metrics["etcd_mvcc_db_total_size_in_use_in_bytes"],
             learner=entry is not None and entry.learner,
-            # /health waits until it is defragmented.
-            alarms=() if defragmenting else _alarms(client_url, deadline, tls_identity),
+            alarms=alarms or (),
             defragmenting=defragmenting,
+            database_blocked=alarms is None and not defragmenting,
         )
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError, AttributeError) as error:
         raise refusal from error
@@ -228,13 +236,16 @@ def members_at(
 
 def _alarms(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
-) -> tuple[Alarm, ...]:
-    """The first alarm of the cluster; who raised it is not told."""
-    # `serializable`: no quorum is asked.
-    said = json.loads(
-        ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity).body
-    )
-    found = _ALARM.fullmatch(str(said.get("reason", "")))
+) -> tuple[Alarm, ...] | None:
+    """Return the cluster's first alarm, without its member; or None if the database is blocked."""
+    try:
+        # A serializable check needs no quorum.
+        answer = ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity)
+    except GatewayError:
+        if time.monotonic() < deadline.until:
+            raise
+        return None
+    found = _ALARM.fullmatch(str(json.loads(answer.body).get("reason", "")))
     return (Alarm(member_id=UNKNOWN_MEMBER_ID, kind=found[1]),) if found else ()
 
 

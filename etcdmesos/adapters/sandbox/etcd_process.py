@@ -314,7 +314,7 @@ CLOSE_WITHIN = 2.5
 class MemberProbe(Port):
     """A CommandPort for ProbeMember.
 
-    It ends within `PROBE_WITHIN` seconds; resolving a host name comes on top.
+    It ends within twice `PROBE_WITHIN` seconds; resolving a host name comes on top.
     """
 
     carries_out = (ProbeMember,)
@@ -330,4 +330,4 @@ class MemberProbe(Port):
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, ProbeMember)
         gateway = Gateway(command.client_url, PROBE_WITHIN, tls_identity=self._tls_identity)
-        return MemberProbed(run=command.run, health=gateway.status())
+        return MemberProbed(run=command.run, health=gateway.probe())

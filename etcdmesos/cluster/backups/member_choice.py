@@ -24,8 +24,8 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
     """Return the best member to take a backup from, or None if no member is fit now.
 
     It must be a healthy voter that has every write that clients may have seen.  Prefer one whose
-    backup has not failed recently, or failed longest ago.  Then prefer a follower, because the
-    leader has more to do, and then the newest revision.
+    backup has not failed recently, or failed longest ago.  Then prefer one that is not slow, then a
+    follower, because the leader has more to do, and then the newest revision.
     """
     if not state.serving:
         return None
@@ -42,9 +42,10 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
         and revision_of(model, member) >= minimum_revision(model, state)
     ]
 
-    def preference(member: Member) -> tuple[float, bool, int]:
+    def preference(member: Member) -> tuple[float, bool, bool, int]:
         avoided_until = max(now, model.backups.avoided_until.get(member.name, now))
-        return -avoided_until, member.id != state.leader, revision_of(model, member)
+        fast = state.performance.keeps_up(member.name)
+        return -avoided_until, fast, member.id != state.leader, revision_of(model, member)
 
     return max(candidates, key=preference, default=None)
 

@@ -143,7 +143,13 @@ def _record_outdated(model: Model) -> bool:
 
 def _state_with_commits(model: Model, now: float) -> State:
     """Return the state of a cluster that commits writes: healthy, at risk, or not yet known."""
-    if members_disagree(model) or seed_serves(model, now):
+    performance = assess(model, now).performance
+    if (
+        members_disagree(model)
+        or seed_serves(model, now)
+        or performance.slow
+        or performance.stall_lasts
+    ):
         return State.AT_RISK
     if assess(model, now).healthy:
         return State.HEALTHY
@@ -227,6 +233,8 @@ def is_up(model: Model, member: Member, now: float) -> bool:
     view = fresh_view(model, member, now)
     settings = model.settings
     if view is None or member.corrupt or member.step is Step.REMOVING:
+        return False
+    if member.name in assess(model, now).performance.stuck:
         return False
     if view.leaderless_since is not None and now - view.leaderless_since > settings.probe_patience:
         return False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.health import ELECTION_SECONDS, serves
+from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
 from etcdmesos.cluster.queries.quorum import tolerated, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
@@ -13,6 +13,8 @@ from etcdmesos.mesos.tasks import TaskState
 
 FAST_LEARNER_PROBE_SECONDS = 10.0
 """A learner is probed most often for this many seconds.  A slower learner has much to copy."""
+GOLDEN_RATIO = (1 + 5**0.5) / 2
+"""The fractional parts of its multiples are spread evenly, without random numbers."""
 
 
 def plan_probes(context: Context) -> Context:
@@ -51,9 +53,15 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
         due = min(due, view.latest_at + interval)
     if context.now < due:
         return context.wake_by(due)
-    with_fsyncs = context.now >= view.disk.next_read_at
+    answers = view.latest is not None and view.failing_since is None and not view.refusal
+    timed = answers and member.step is Step.VOTER and context.now >= view.responses.next_sample_at
+    # If writes fail, find out at once whether slow disks are the cause.
+    writes_fail = context.model.write_probe.failing_since is not None
+    with_fsyncs = context.now >= view.disk.next_read_at or (timed and writes_fail)
     return context.ask(
-        ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.connection_args)
+        ProbeMember(
+            member=member.name, with_fsyncs=with_fsyncs, timed=timed, **member.connection_args
+        )
     )
 
 
@@ -98,8 +106,20 @@ def _plan_test_write(context: Context) -> Context:
         return context
     if context.now < write_probe.next_probe_at:
         return context.wake_by(write_probe.next_probe_at)
-    member = eligible[write_probe.tries % len(eligible)]
-    return context.ask(ProbeProgress(member=member.name, **member.connection_args))
+    performance = assess(model, context.now).performance
+    fast_members = [m for m in eligible if performance.keeps_up(m.name)]
+    candidates = fast_members or eligible
+    member = candidates[write_probe.tries % len(candidates)]
+    # With the usual timeout, a cluster that commits every write slowly would seem to be down.
+    leader_is_slow = any(_leads(model, m) for m in eligible if m not in fast_members)
+    patient = leader_is_slow or bool(performance.stalling_disks)
+    return context.ask(ProbeProgress(member=member.name, patient=patient, **member.connection_args))
+
+
+def _leads(model: Model, member: Member) -> bool:
+    """Return whether `member` named itself as the leader in its last answer."""
+    latest = model.member_view(member.name).latest
+    return latest is not None and latest.leader == member.id
 
 
 def _may_accept_write(model: Model, member: Member) -> bool:
@@ -131,7 +151,24 @@ def next_probe_at(
     if failing_since is not None and now - failing_since > model.settings.probe_patience:
         # Probes have been failing for a while, so stop repeating them at the fastest rate.
         interval = max(interval, model.settings.probe_interval_joining)
-    return next_multiple_of_interval(now, interval)
+    jitter = model.settings.probe_jitter if interval == model.settings.probe_interval else 0.0
+    return _next_round_at(now, interval, jitter)
+
+
+def _next_round_at(now: float, interval: float, jitter: float) -> float:
+    """Return the first time after `now` at which a round of probes starts.
+
+    A throttled process runs at regular intervals.  Equally regular probes could always arrive while
+    it runs, so each round is delayed by a different share of `interval`, up to `jitter`.
+    """
+
+    def delayed(multiple: float) -> float:
+        return multiple + interval * jitter * (round(multiple / interval) * GOLDEN_RATIO % 1)
+
+    current_round_at = delayed(now // interval * interval)
+    if current_round_at > now:
+        return current_round_at
+    return delayed(next_multiple_of_interval(now, interval))
 
 
 def next_multiple_of_interval(now: float, interval: float) -> float:

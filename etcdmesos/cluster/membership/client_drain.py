@@ -13,7 +13,7 @@ from __future__ import annotations
 from etcdmesos.cluster.membership.departure import member_in_planned_removal, next_to_leave
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import ClientDrain, Context, Model
 from etcdmesos.cluster.state.record import Member, Role
@@ -46,12 +46,22 @@ def drain_in_advance(context: Context, member: Member) -> Context:
 
 
 def is_draining(model: Model, member: Member, now: float) -> bool:
-    """Return whether clients should leave `member`, or stay away, for a planned operation."""
+    """Return whether clients should avoid `member`, for a planned operation or as it is slow."""
     return (
         _drain_of(model, member, now) is not None
         or member.name == member_in_planned_removal(model.record)
         or defragmenting(model, member)
+        or _too_slow_for_clients(model, member, now)
     )
+
+
+def _too_slow_for_clients(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` is slow, and a majority of faster voters can take its clients."""
+    state = assess(model, now)
+    slow = state.performance.slow
+    if member.name not in slow or not model.settings.repair_slow_members:
+        return False
+    return has_quorum(sum(name not in slow for name in state.agreeing), state.voters)
 
 
 def drains_before_removal(model: Model, now: float) -> bool:

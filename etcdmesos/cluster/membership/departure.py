@@ -18,6 +18,7 @@ from etcdmesos.cluster.state.record import (
     BY_MOVE,
     BY_OPERATOR,
     BY_ROLLOUT,
+    BY_SLOWNESS,
     ChangeKind,
     Member,
     Record,
@@ -31,6 +32,7 @@ LEAVING_EXPLANATIONS = {
     BY_DRAIN: "its agent is being drained",
     BY_EXPIRY: "its certificates have expired",
     BY_MOVE: "the cluster is being migrated",
+    BY_SLOWNESS: "it is much slower than the other members",
 }
 """This maps each value of `Member.leaving` to a clause that explains it to operators."""
 

@@ -30,7 +30,7 @@ def best_successor(model: Model, state: Assessment, now: float) -> Member | None
 def ranked_successors(model: Model, state: Assessment, now: float) -> list[Member]:
     """Return the followers that can become the leader, best first.
 
-    The best one is not leaving, has no slow disk, and has applied the most log entries.
+    The best one is not leaving, is not slow, and has applied the most log entries.
     """
     followers = [
         member
@@ -45,7 +45,7 @@ def ranked_successors(model: Model, state: Assessment, now: float) -> list[Membe
         followers,
         key=lambda m: (
             bool(m.leaving),
-            model.member_view(m.name).disk.slow,
+            not state.performance.keeps_up(m.name),
             -_applied_index(model, m),
         ),
     )

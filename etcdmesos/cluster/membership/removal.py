@@ -12,7 +12,7 @@ from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.migration import RemovedExternalMember
 from etcdmesos.cluster.state.model import Context, with_leftovers, without
 from etcdmesos.cluster.state.placement import Failure
-from etcdmesos.cluster.state.record import Member, Role
+from etcdmesos.cluster.state.record import BY_SLOWNESS, Member, Role
 from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
@@ -51,7 +51,7 @@ def remove_from_record(context: Context, member: Member) -> Context:
     task_ids = [task.id for task in member.tasks]
     if member.outside is not None:
         context = _save_removed_external_member(context, member)
-    elif not planned_removal:
+    elif not planned_removal or member.leaving == BY_SLOWNESS:
         context = _back_off_after_failure(context, member)
     if member.corrupt:
         # Keep the corrupt member's data for a while.  Such kept data is called a leftover.

@@ -91,9 +91,7 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
         move=Move(stage=MoveStage.IN, began=model.unix_time(now)),
     )
     views = {
-        name: MemberView(
-            latest=member.health, latest_at=now, applied_changed_at=now, next_probe_at=now
-        )
+        name: MemberView(latest=member.health, latest_at=now, next_probe_at=now)
         for name, member in members.items()
     }
     return evolve(

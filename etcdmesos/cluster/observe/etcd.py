@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.health.measurements import measure
 from etcdmesos.cluster.health.probes import next_multiple_of_interval, next_probe_at
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer
@@ -27,17 +28,17 @@ def handle_member_probed(context: Context) -> Context:
     if member is None:
         return context
     view = context.model.member_view(event.member)
-    new_view = MemberView(
-        latest=event.health,
+    health = event.health
+    if health.database_blocked and view.latest is not None:
+        health = evolve(health, alarms=view.latest.alarms)  # they could not be read
+    new_view = evolve(
+        measure(context.model, member, event, context.now),
+        latest=health,
         latest_at=context.now,
-        applied_changed_at=context.now
-        if _made_progress(view, event.health)
-        else view.applied_changed_at,
         leaderless_since=_leaderless_since(view, event.health, context.now),
         previous=view.latest,
         next_probe_at=next_probe_at(context.model, event.member, context.now),
         growth=_updated_growth(view, event.health, context.now),
-        disk=view.disk.with_reading(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
     context = context.update(member_views={**context.model.member_views, event.member: new_view})
     was_lost = event.member in context.model.member_lost_at
@@ -61,19 +62,6 @@ def _reset_absence_if_rejoined(context: Context, member: Member) -> Context:
     if not serves_others(member, assess(context.model, context.now)):
         return context
     return reset_absence_timer(context, member.name)
-
-
-def _made_progress(view: MemberView, health: MemberHealth) -> bool:
-    """Return whether the member's applied index has changed since the last probe in `view`.
-
-    The first answer, and the first after a failed probe, also count as progress.
-    """
-    latest = view.latest
-    return (
-        latest is None
-        or view.failing_since is not None
-        or health.applied_index != latest.applied_index
-    )
 
 
 def _updated_growth(view: MemberView, health: MemberHealth, now: float) -> Growth:

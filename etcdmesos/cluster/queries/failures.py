@@ -29,6 +29,8 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     if is_readdressed(model, member):
         return address_changed(member)
     if member.step in (Step.VOTER, Step.REMOVING):
+        if not settings.repair_slow_members and _is_stuck(model, member):
+            return None
         timeout = _absence_timeout(model, member)
         absent_for = now - model.disconnected_since.get(name, now)
         # The member may return, so it stays as long as no replacement could be launched.
@@ -63,6 +65,12 @@ def replacement_due_at(model: Model, member: Member, now: float) -> float | None
     return due_at if reason_to_replace(model, member, due_at + 1) else None
 
 
+def _is_stuck(model: Model, member: Member) -> bool:
+    """Return whether `member` answered its last probe, but has stopped applying writes."""
+    view = model.member_view(member.name)
+    return view.failing_since is None and view.stalled_for >= model.settings.stuck_after
+
+
 def _late_to_start(model: Model, member: Member, now: float) -> bool:
     """Return whether `member`, which was never seen serving, has exceeded its start timeout."""
     task_statuses = statuses(model, member)
@@ -92,6 +100,8 @@ def _absence_timeout(model: Model, member: Member) -> float:
         timeout = min(2 * settings.probe_patience, timeout)
     elif busy_with_data(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
+    elif _is_stuck(model, member):
+        timeout += copy_seconds(model)  # it applies nothing while it receives a snapshot
     # Never replace a voter while its last successful probe is still valid.
     return max(timeout, FRESH_INTERVALS * settings.probe_interval)
 

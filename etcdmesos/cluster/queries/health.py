@@ -6,11 +6,12 @@ Mesos), the member's own status (which needs no quorum), and a write that a quor
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.members import STOPPED, last_report
 from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.performance import Performance, compare_members
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import MemberView, Model
@@ -35,7 +36,7 @@ class Assessment:
     leader: str
     """A quorum agrees on the leader with this etcd ID.  The ID is "" without such a leader."""
     agreeing: tuple[str, ...]
-    """These voters serve, and agree on the leader and the term."""
+    """These voters apply writes, and agree on the leader and the term."""
     serving: bool
     """A quorum agrees on a leader and commits writes."""
     healthy: bool
@@ -43,6 +44,7 @@ class Assessment:
     term."""
     alarms: tuple[Alarm, ...]
     """Serving voters recently reported these alarms.  The alarms are sorted."""
+    performance: Performance = field(factory=Performance)
 
 
 def serves(record: Record, health: MemberHealth) -> bool:
@@ -67,10 +69,13 @@ def assess(model: Model, now: float) -> Assessment:
         and not _stopped_for_reseed(model, m)
         and m not in expired
     }
+    performance = compare_members(fresh, len(all_voters), model.settings.stuck_after)
     answers = {
         name: latest
         for name, view in fresh.items()
-        if (latest := view.latest) is not None and serves(record, latest)
+        if (latest := view.latest) is not None
+        and serves(record, latest)
+        and name not in performance.stuck
     }
     # Find the largest group of voters that agree on the cluster, the leader and the term.
     leader_views = {
@@ -96,6 +101,7 @@ def assess(model: Model, now: float) -> Assessment:
         serving=serving,
         healthy=serving and complete and all(_stable(fresh[name]) for name in agreeing),
         alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
+        performance=performance,
     )
 
 

@@ -45,15 +45,20 @@ def budget(model: Model, now: float) -> Budget:
     )
 
 
-def disruption_blocker(model: Model, now: float) -> Reason | None:
-    """Return why no further voter may be taken out of service, or None."""
+def disruption_blocker(model: Model, now: float, name: str = "") -> Reason | None:
+    """Return why no further voter may be taken out of service, or None.
+
+    `name` is that voter, if it is known.  Its own slowness is no blocker.
+    """
     out_of_service = budget(model, now)
     if out_of_service.busy:
         return Reason(Code.DEFRAGMENTING, member=out_of_service.busy[0])
     # A voter that etcd's CORRUPT alarm names may be replaced as soon as the members' data has been
     # compared, so no other voter may be out of service then.
     suspected = any(CORRUPT in alarm_kinds(model, member, now) for member in voters(model.record))
-    if out_of_service.down or out_of_service.stopping or suspected:
+    # A voter whose disk has just begun to hang still counts as serving for a few seconds.
+    lagging = any(other != name for other in assess(model, now).performance.suspect)
+    if out_of_service.down or out_of_service.stopping or suspected or lagging:
         return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
     return None
 

@@ -199,7 +199,8 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     if not restart_planned or not has_quorum(size - 1, size):
         return _deny()
     return _grant_unless(
-        operation_blocker(model, Operation.RESTART, now) or disruption_blocker(model, now)
+        operation_blocker(model, Operation.RESTART, now)
+        or disruption_blocker(model, now, member.name)
     )
 
 
@@ -287,7 +288,7 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
         return Granted()
     if len(voters(model.record)) <= model.record.target_size:
         return Wait(Reason(Code.WAITING_FOR_OTHERS, members=(entry.name,)))
-    return _grant_unless(disruption_blocker(model, now))
+    return _grant_unless(disruption_blocker(model, now, entry.name))
 
 
 def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:

@@ -113,7 +113,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (
-        blocker := _intact_data_blocker(model, now, "reseed") or _full_disk_or_crash_blocker(model)
+        blocker := _intact_data_blocker(model, now, "reseed") or _disk_or_crash_blocker(model, now)
     ) is not None:
         return Wait(blocker)
     if (copy_blocker := _unreadable_copy_blocker(model)) is not None:
@@ -272,8 +272,10 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     return None
 
 
-def _full_disk_or_crash_blocker(model: Model) -> Reason | None:
-    """Return a blocker if only full disks or etcd's crashes prevent a quorum, or None."""
+def _disk_or_crash_blocker(model: Model, now: float) -> Reason | None:
+    """Return a blocker if only slow or full disks, or etcd's crashes, prevent a quorum, or None."""
+    if slow := assess(model, now).performance.stalling_disks:
+        return Reason(Code.DISKS_TOO_SLOW, members=slow)
     configs, reachable = configurations(model.record), reachable_members(model)
     full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
     if _would_complete_quorum(model, full, configs):

@@ -13,7 +13,7 @@ class State(enum.Enum):
     HEALTHY = "healthy"
     """Clients can write, and no member has failed.  Planned work may be in progress."""
     AT_RISK = "at_risk"
-    """Clients can write, but a member has failed or has different data."""
+    """Clients can write, but a member has failed, is slow, or has different data."""
     DOWN = "down"
     UNKNOWN = "unknown"
     STARTING = "starting"

@@ -195,6 +195,8 @@ class ProbeMember(ToMember, Paced):
     member: str
     with_fsyncs: bool = field(default=False, eq=False, repr=False)
     """Whether to read the fsync totals too.  Equality ignores this, so only one probe runs."""
+    timed: bool = field(default=False, eq=False, repr=False)
+    """Whether to measure the member's response time too."""
 
 
 @frozen(kw_only=True)
@@ -206,6 +208,8 @@ class ProbeProgress(ToMember, Paced):
     """
 
     member: str
+    patient: bool = field(default=False, eq=False, repr=False)
+    """Whether to wait as long as etcd itself does, because writes are known to be slow."""
 
 
 @frozen(kw_only=True)

@@ -12,12 +12,14 @@ from attrs import evolve, frozen
 
 from etcdmesos.etcd.members import Fsyncs
 
-READ_INTERVAL_SECONDS = 10.0
+READ_INTERVAL_SECONDS = 5.0
 """The time between two readings of the totals."""
 SLOW_FSYNC_SECONDS = 0.1
 """A mean fsync duration from this value up is slow.  It is etcd's default heartbeat interval."""
-SLOW_INTERVALS = 6
+SLOW_INTERVALS = 4
 """A disk becomes slow after this many slow intervals in a row."""
+STALLING_FSYNC_SECONDS = 0.5
+"""With fsyncs of this duration, writes begin to time out, because each waits for several."""
 FAST_FSYNC_SECONDS = 0.05
 FAST_INTERVALS = 3
 """A disk is fast while this many of the latest intervals are all below FAST_FSYNC_SECONDS."""
@@ -51,8 +53,13 @@ class Disk:
 
     @property
     def still_slow(self) -> bool:
-        """Return whether the disk is slow, and its last interval shows no recovery."""
-        return self.slow and self.intervals[-1].mean >= SLOW_FSYNC_SECONDS
+        """Return whether the disk is slow, and its last two intervals show no recovery."""
+        return self.slow and any(last.mean >= SLOW_FSYNC_SECONDS for last in self.intervals[-2:])
+
+    @property
+    def stalls(self) -> bool:
+        """Return whether the fsyncs of the last interval took long enough to make writes fail."""
+        return bool(self.intervals) and self.intervals[-1].mean >= STALLING_FSYNC_SECONDS
 
     @property
     def fast(self) -> bool:

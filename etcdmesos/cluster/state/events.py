@@ -247,6 +247,8 @@ class MemberProbed(Event):
     health: MemberHealth
     fsyncs: Fsyncs | None = field(default=None, repr=False)
     """The fsync totals since the member's etcd started, or None if they were not read."""
+    delay: float | None = field(default=None, repr=False)
+    """The seconds that etcd took to respond, without the network; None if that was not measured."""
 
 
 @frozen(kw_only=True)

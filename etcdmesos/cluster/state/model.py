@@ -39,6 +39,7 @@ from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.state.slowness import Responses, SlowPeriod
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
@@ -174,8 +175,8 @@ class MemberView:
     latest: MemberHealth | None = None
     """The status from the last successful probe, which arrived at `latest_at`."""
     latest_at: float = 0.0
-    applied_changed_at: float = 0.0
-    """When the member's applied index last changed, or the member answered after a silence."""
+    stalled_since: float | None = None
+    """Since when the member has been behind without applying an entry, or its database blocked."""
     previous: MemberHealth | None = None
     """The status before `latest`."""
     leaderless_since: float | None = None
@@ -190,6 +191,12 @@ class MemberView:
     """When to probe the member next."""
     growth: Growth = field(factory=Growth)
     disk: Disk = field(factory=Disk)
+    responses: Responses = field(factory=Responses)
+
+    @property
+    def stalled_for(self) -> float:
+        """Return for how many seconds the member had made no progress when it last answered."""
+        return 0.0 if self.stalled_since is None else self.latest_at - self.stalled_since
 
 
 NEVER_PROBED = MemberView()
@@ -444,8 +451,7 @@ class Model(Stateful):
     membership: MembershipView = MembershipView()
     leader_transfer: LeaderTransferView = LeaderTransferView()
     client_drain: ClientDrain | None = None
-    slow_leader_transfer_at: float | None = None
-    """When an etcd leader was last asked to transfer its leadership because its disk is slow."""
+    slow_period: SlowPeriod = field(factory=SlowPeriod)
     maintenance: MaintenanceView = MaintenanceView()
     placements: Mapping[str, Placement] = {}
     """The placement of each member that is being added, by name, while we hold its offers."""

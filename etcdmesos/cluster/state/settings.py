@@ -118,6 +118,8 @@ class RestoreSettings:
 
 
 RESEED_TIMEOUT = 240.0
+PROBE_JITTER = 0.25
+"""The value of `Settings.probe_jitter` for real clusters."""
 AUTO_COMPACTION = "1h"
 """Without compaction, steady writes would fill etcd's quota with history."""
 
@@ -311,6 +313,8 @@ class Settings:
 
     probe_interval: float = 2.0
     """The time between two probes of a member while all is well."""
+    probe_jitter: float = 0.0
+    """Each round of those probes is delayed by up to this share of the interval."""
     probe_interval_settling: float = 0.05
     """The probe interval while a cluster is about to become healthy.  It is short for a fast
     start."""
@@ -322,8 +326,10 @@ class Settings:
     """
     probe_patience: float = 5.0
     """How long the probes of a member or a quorum may fail before it counts as silent."""
-    stuck_after: float = 15.0
+    stuck_after: float = 5.0
     """How long a member may apply nothing, while a quorum commits, before it counts as stuck."""
+    repair_slow_members: bool = True
+    """Whether slow or stuck members lose their leadership and their clients, and are replaced."""
     compare_interval: float = 0.0
     """The time between two comparisons of the members' data, or 0 for no comparisons."""
 

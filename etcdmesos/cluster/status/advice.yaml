@@ -216,7 +216,7 @@ findings:
     reasons: term_flapping
     means: etcd keeps holding elections, although no member started or stopped
     do: >-
-      Look for [slow disks](reference/etcd.md#slow-disks) and a congested network, or raise
+      Look for [slow disks](reference/slow-members.md) and a congested network, or raise
       [`heartbeat-interval`](reference/etcd.md#options)
   stuck_commit_index:
     reasons: no_progress
@@ -224,14 +224,18 @@ findings:
     do: Check the network between members, and whether a majority of the disks is full
   stuck_applied_index:
     reasons: member_behind, member_stuck
-    means: One member has fallen behind, or is stuck
-    do: Check its disk, and its CPU share (`-sandbox-cpu-limit`)
+    means: A member is far behind, or applies no writes at all.  One that applies none is replaced after `-member-timeout`
+    do: Check its disk, and its CPU share (`-sandbox-cpu-limit`); see [slow members](reference/slow-members.md)
   slow_disk:
-    reasons: disk_slow
-    means: >-
-      A member's fsyncs have taken 100 ms or more for a minute.  If it is the leader, the scheduler tries to transfer
-      leadership
-    do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow disks](reference/etcd.md#slow-disks)
+    reasons: disk_slow, disks_too_slow
+    means: A member's fsyncs keep taking 100 ms or more
+    do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow members](reference/slow-members.md)
+  slow_member:
+    reasons: member_slow
+    means: A member's etcd keeps responding much later than the others
+    do: >-
+      Check the CPU and memory of its machine, and its CPU share (`-sandbox-cpu-limit`); see
+      [slow members](reference/slow-members.md)
   near_quota:
     reasons: quota_nearly_reached
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes
@@ -405,7 +409,7 @@ events:
 
 verdicts:
   healthy: Clients can write, and no member has failed.  Planned work may be in progress.
-  at_risk: Clients can write, but a member has failed or has different data.
+  at_risk: Clients can write, but a member has failed, is slow, or has different data.
   down: Clients cannot write, as seen from the scheduler's machine.
   unknown: This scheduler cannot test writes, for example because it is a standby or has just started.
   starting: The cluster is being bootstrapped.

@@ -14,6 +14,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.restore import CLOSED, CompletedRestore
 from etcdmesos.cluster.status.findings import diagnose_member
+from etcdmesos.cluster.status.performance import describe_slowness
 
 _ROLLBACK_CAUSE = "an operator restored a backup over the running cluster"
 
@@ -27,6 +28,7 @@ def cause(model: Model, now: float) -> str:
         _describe_alarms(model, now)
         or _describe_absent_members(model, now)
         or _describe_missing_members(model)
+        or describe_slowness(model, now)
     )
     return " ".join(text.split())
 

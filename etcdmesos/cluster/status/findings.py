@@ -27,8 +27,8 @@ from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.expiry import expired_at
 from etcdmesos.cluster.queries.health import (
-    FRESH_INTERVALS,
     Assessment,
+    assess,
     health_unknown,
     probed_recently,
     progressing,
@@ -51,8 +51,8 @@ from etcdmesos.cluster.status.change_log import log_lag_warning
 from etcdmesos.cluster.status.closing import closure_reason
 from etcdmesos.cluster.status.corruption import corruption_reasons
 from etcdmesos.cluster.status.defrag import nospace_remedy
-from etcdmesos.cluster.status.disks import slow_disk_warnings
 from etcdmesos.cluster.status.leftovers import lost_write_warnings
+from etcdmesos.cluster.status.performance import slow_disk_warnings, slow_member_warnings
 from etcdmesos.cluster.status.proxies import SeenProxy, proxy_certificate_warning
 from etcdmesos.cluster.status.reseed import quorum_loss_reasons
 from etcdmesos.cluster.status.space import quota_warnings, reseed_space_warnings
@@ -87,6 +87,7 @@ class FindingKind(enum.Enum):
     STUCK_COMMIT_INDEX = "stuck_commit_index"
     STUCK_APPLIED_INDEX = "stuck_applied_index"
     SLOW_DISK = "slow_disk"
+    SLOW_MEMBER = "slow_member"
     NEAR_QUOTA = "near_quota"
     RESEED_SPACE = "reseed_space"
     NOSPACE = "nospace"
@@ -149,6 +150,7 @@ def findings(
         *_findings_by_member(FindingKind.RESEED_SPACE, reseed_space_warnings(model, now)),
         *_raft_progress_findings(model, health, now),
         *_findings_by_member(FindingKind.SLOW_DISK, slow_disk_warnings(model, now)),
+        *_findings_by_member(FindingKind.SLOW_MEMBER, slow_member_warnings(model, now)),
         *_findings_by_member(FindingKind.MEMORY, raised_memory_warnings(model)),
         *_access_findings(model),
         *_member_list_findings(model),
@@ -321,6 +323,16 @@ def _diagnose_responding_member(
         return _finding(
             FindingKind.NO_LEADER, Reason(Code.MEMBER_WITHOUT_LEADER, member=name), name
         )
+    health = assess(model, now)
+    if name in health.performance.stuck:
+        stuck = Reason(
+            Code.MEMBER_STUCK,
+            member=name,
+            seconds=model.settings.stuck_after,
+            applied=latest.applied_index,
+            committed=max(latest.commit_index, _commit_index(model, health)),
+        )
+        return _finding(FindingKind.STUCK_APPLIED_INDEX, stuck, name)
     disagrees = Reason(Code.MEMBER_DISAGREES, member=name, leader=latest.leader, term=latest.term)
     return _finding(FindingKind.DIVERGING_LEADERS, disagrees, name)
 
@@ -375,21 +387,21 @@ def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Ite
             failure = model.write_probe.failure or "not tried yet"
             yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=failure))
         return
-    stuck_timeout = max(model.settings.stuck_after, FRESH_INTERVALS * model.settings.probe_interval)
-    views = {name: model.member_view(name) for name in health.agreeing}
-    committed = max((view.latest.commit_index for view in views.values() if view.latest), default=0)
-    for name, view in views.items():
-        if view.latest is not None and view.latest.defragmenting:
+    committed = _commit_index(model, health)
+    for name in health.agreeing:
+        latest = model.member_view(name).latest
+        if latest is None or latest.defragmenting:
             continue  # etcd applies nothing during a defragmentation
-        applied = view.latest.applied_index if view.latest else 0
-        indexes: dict[str, int] = {"applied": applied, "committed": committed}
+        applied = latest.applied_index
         if committed - applied > MAX_APPLY_LAG_ENTRIES:
-            reason = Reason(Code.MEMBER_BEHIND, member=name, **indexes)
-        elif applied < committed and now - view.applied_changed_at > stuck_timeout:
-            reason = Reason(Code.MEMBER_STUCK, member=name, seconds=stuck_timeout, **indexes)
-        else:
-            continue
-        yield _finding(FindingKind.STUCK_APPLIED_INDEX, reason, name)
+            reason = Reason(Code.MEMBER_BEHIND, member=name, applied=applied, committed=committed)
+            yield _finding(FindingKind.STUCK_APPLIED_INDEX, reason, name)
+
+
+def _commit_index(model: Model, health: Assessment) -> int:
+    """Return the highest commit index of the serving voters, or 0 if none serves."""
+    answers = (model.member_view(name).latest for name in health.agreeing)
+    return max((answer.commit_index for answer in answers if answer), default=0)
 
 
 def _access_findings(model: Model) -> Iterator[Finding]:

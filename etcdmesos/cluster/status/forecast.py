@@ -17,6 +17,7 @@ from etcdmesos.cluster.health.availability import (
     is_silent_without_report,
 )
 from etcdmesos.cluster.membership.next_change import membership_change_blocker
+from etcdmesos.cluster.membership.slow_members import next_slow_replacement
 from etcdmesos.cluster.queries.failures import replacement_due_at
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses
@@ -114,6 +115,9 @@ def forecast(model: Model, now: float) -> Forecast | None:
         return Forecast(join_reasons([waits[0]]))
     if missing := ", ".join(member.name for member in failed_voters(model, now)):
         return Forecast(f"waiting for {missing} to serve")
+    if slow := next_slow_replacement(model, assess(model, now)):
+        member, at = slow
+        return Forecast(f"replace {member.name}, unless it becomes faster first", at)
     return None
 
 
@@ -186,6 +190,8 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
     This simulates time: whenever the safety gate says to wait, it is asked again at the end of the
     wait.  A wait without an end time is the blocker.
     """
+    if slow := assess(model, now).performance.stalling_disks:
+        return Forecast(str(Reason(Code.DISKS_TOO_SLOW, members=slow)))
     if all_ended(model) and (blocker := gate.blocker(model, BeginReseed(), now)):
         # The scheduler waits for the members to restart with their data.
         return Forecast(join_reasons([blocker]))

@@ -49,10 +49,10 @@ from etcdmesos.cluster.status.backups import backup_changes
 from etcdmesos.cluster.status.closing import closure_history
 from etcdmesos.cluster.status.corruption import corruption_history
 from etcdmesos.cluster.status.defrag import defrag_changes
-from etcdmesos.cluster.status.disks import slow_leader_history
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.ignored_flags import ignored_flag_history
 from etcdmesos.cluster.status.leftovers import leftover_history
+from etcdmesos.cluster.status.performance import slow_leader_history
 from etcdmesos.cluster.status.progress import planned_work
 from etcdmesos.cluster.status.reseed import reseed_history
 from etcdmesos.cluster.status.restore import restore_history

@@ -196,6 +196,7 @@ def _member_json(model: Model, member: Member, state: Assessment, now: float) ->
         "renewal": member.renewal,
         "draining": is_draining(model, member, now),
         "serving": member.name in state.agreeing and state.serving and not member.corrupt,
+        "slow": member.name in state.performance.slow,
         "corrupt": member.corrupt,
         "leader": bool(member.id) and member.id == state.leader,
         "peerURL": member.peer_url,

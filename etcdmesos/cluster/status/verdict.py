@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.cause import cause
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, verdict_label
+from etcdmesos.cluster.status.performance import describe_slowness
 from etcdmesos.units import iso, iso_ms
 
 
@@ -69,7 +70,8 @@ def _verdict_explanation(model: Model, now: float) -> str:
     up_count = sum(is_up(model, member, now) for member in all_voters)
     if current.state is State.AT_RISK:
         size = max(len(all_voters), model.record.target_size)
-        return f"{up_count} of {size} members up"
+        slowness = describe_slowness(model, now)
+        return f"{up_count} of {size} members up" + (f", but {slowness}" if slowness else "")
     return "1 member up" if up_count == 1 else f"{up_count} members up"
 
 
@@ -84,6 +86,8 @@ def _why_down(model: Model, now: float) -> str:
         return "all members are dead"
     if in_progress(model, Operation.RESEED, now):
         return "a reseed is in progress"
+    if assess(model, now).performance.stalling_disks:
+        return "the disks are too slow"
     if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in all_voters):
         return "no member answers"
     return "no quorum"

@@ -1,0 +1,73 @@
+"""This module measures a member's progress, response time and fsyncs from the result of a probe.
+
+`queries/performance.py` judges the measurements.  Slowness that has a known cause is left out here.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.health.probes import next_multiple_of_interval
+from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.health import fresh_view
+from etcdmesos.cluster.queries.quorum import learner, voters
+from etcdmesos.cluster.state.backups import BackupStage
+from etcdmesos.cluster.state.events import MemberProbed
+from etcdmesos.cluster.state.model import MemberView, Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.slowness import SAMPLE_INTERVAL_SECONDS
+from etcdmesos.etcd.members import MemberHealth
+
+
+def measure(model: Model, member: Member, probe: MemberProbed, now: float) -> MemberView:
+    """Return a view with only the member's measurements, which include those of `probe`."""
+    view = model.member_view(member.name)
+    peers = [
+        peer
+        for other in voters(model.record)
+        if other.name != member.name and (peer := fresh_view(model, other, now)) is not None
+    ]
+    defragments = probe.health.defragmenting or defragmenting(model, member)
+    busy = defragments or _sends_snapshot(model, member, probe.health)
+
+    # Without the previous totals, the next reading is only a new starting point.
+    disk = evolve(view.disk, totals=None) if busy else view.disk
+    if probe.fsyncs is not None:
+        disk = disk.with_reading(probe.fsyncs, now)
+
+    responses = view.responses
+    if probe.delay is not None:
+        next_sample_at = next_multiple_of_interval(now, SAMPLE_INTERVAL_SECONDS)
+        responses = evolve(responses, next_sample_at=next_sample_at)
+        if not busy:
+            peer_delays = [peer.responses.delays[-1] for peer in peers if peer.responses.delays]
+            responses = responses.with_delay(probe.delay, peer_delays)
+
+    stalled_since = None if defragments else _stalled_since(view, probe.health, peers, now)
+    return MemberView(stalled_since=stalled_since, disk=disk, responses=responses)
+
+
+def _sends_snapshot(model: Model, member: Member, health: MemberHealth) -> bool:
+    """Return whether the member may be sending its database, for a backup or to a learner."""
+    backup = model.backups.run
+    if backup is not None and backup.member == member.name and backup.stage is BackupStage.SENDING:
+        return True
+    return health.leader == health.member_id and learner(model.record) is not None
+
+
+def _stalled_since(
+    view: MemberView, health: MemberHealth, peers: list[MemberView], now: float
+) -> float | None:
+    """Return since when the member has had work to do without finishing any, or None."""
+    since = now if view.stalled_since is None else view.stalled_since
+    if health.database_blocked:
+        # Its applied index proves nothing, because a test write does not touch the database.
+        return since
+    if not health.serving_voter:
+        return None
+    answers = (health, *(peer.latest for peer in peers))
+    committed = max(a.commit_index for a in answers if a and a.cluster_id == health.cluster_id)
+    if health.applied_index >= committed:
+        return None
+    advanced = view.latest is None or view.latest.applied_index != health.applied_index
+    return now if advanced else since

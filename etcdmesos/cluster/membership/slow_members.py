@@ -1,0 +1,145 @@
+"""This planner moves leadership away from a slow member, and replaces one that stays slow.
+
+Every write waits for the leader, but a slow follower does not delay a quorum of the others.  The
+cause may also be the clients' load, which would make the next member just as slow.  So both actions
+are limited until all members have been fast for a while.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.membership.leader_transfer import (
+    MAX_TRANSFER_ATTEMPTS,
+    leader_transfer_blocker,
+    ranked_successors,
+    transfer_leadership,
+)
+from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import BY_SLOWNESS, Member
+from etcdmesos.cluster.state.slowness import SlowPeriod
+
+MAX_TRANSFERS = 3
+MAX_REPLACEMENTS = 2
+CALM_SECONDS = 3600.0
+"""The limits are reset after this long without a slow member."""
+COOLDOWN_SECONDS = 600.0
+"""A slow leader is left alone for this long after a transfer that did not help."""
+TRIAL_SECONDS = 90.0
+"""A transfer did not help if the new leader is slow within this time."""
+RETRY_SECONDS = 5.0
+"""A failed transfer is retried after this long."""
+REPLACE_AFTER_SECONDS = 300.0
+"""A member must stay slow for this long, although it has lost its leadership and its clients."""
+
+
+def plan_slow_members(context: Context) -> Context:
+    """Track the slow members, and move the leadership or start a replacement when that is due."""
+    state = assess(context.model, context.now)
+    context = _cancel_needless_replacements(_track_slow_members(context, state), state)
+    model = context.model
+    slow_members = [m for m in model.record.members if m.name in model.slow_period.slow_since]
+    if not slow_members or not model.settings.repair_slow_members:
+        return context
+    if any(in_progress(model, operation, context.now) for operation in Operation):
+        return context
+    for member in slow_members:
+        if member.id == state.leader:
+            return _move_leadership(context, member, state)
+    due = next_slow_replacement(model, state)
+    if due is None:
+        return context
+    member, due_at = due
+    return context if context.now < due_at else _mark_for_replacement(context, member)
+
+
+def _track_slow_members(context: Context, state: Assessment) -> Context:
+    """Record since when each member is slow or stuck, and reset the limits after a calm time."""
+    period = context.model.slow_period
+    names = (*state.performance.slow, *state.performance.stuck)
+    slow_since = {name: period.slow_since.get(name, context.now) for name in names}
+    if slow_since == period.slow_since:
+        return context
+    if not period.slow_since and context.now - period.changed_at >= CALM_SECONDS:
+        period = SlowPeriod()
+    return context.update(slow_period=evolve(period, slow_since=slow_since, changed_at=context.now))
+
+
+def _move_leadership(context: Context, leader: Member, state: Assessment) -> Context:
+    """Transfer the leadership to a fast member, if there is one and the limits allow it."""
+    model = context.model
+    now = context.now
+    if not _may_transfer(model, leader, now) or leader_transfer_blocker(model, now, name=""):
+        return context
+    for member in ranked_successors(model, state, now):
+        if _can_take_over(model, member, leader, state):
+            period = model.slow_period
+            transfers = period.transfers + (0 if model.leader_transfer.tries else 1)
+            period = evolve(period, transfers=transfers, transfer_tried_at=now)
+            return transfer_leadership(context.update(slow_period=period), state, member)
+    return context
+
+
+def _may_transfer(model: Model, leader: Member, now: float) -> bool:
+    """Return whether the earlier transfers allow another one, away from the slow `leader`."""
+    period = model.slow_period
+    slow_since = period.slow_since[leader.name]
+    if failures := model.leader_transfer.tries:
+        delay = RETRY_SECONDS if failures < MAX_TRANSFER_ATTEMPTS else COOLDOWN_SECONDS
+        return now >= period.transfer_tried_at + delay
+    if period.transfers >= MAX_TRANSFERS:
+        return False
+    done_at = model.leader_transfer.done_at
+    if done_at is not None and slow_since <= done_at and now < done_at + COOLDOWN_SECONDS:
+        return False  # the operator has chosen a slow member, or etcd has elected it again
+    last_transfer_helped = slow_since > period.transfer_tried_at + TRIAL_SECONDS
+    return last_transfer_helped or now >= period.transfer_tried_at + COOLDOWN_SECONDS
+
+
+def _can_take_over(model: Model, member: Member, slow_member: Member, state: Assessment) -> bool:
+    """Return whether `member` is clearly faster than `slow_member`, and will not be stopped."""
+    if member.leaving or member.renewal or not state.performance.keeps_up(member.name):
+        return False
+    disk = model.member_view(member.name).disk
+    return disk.fast if model.member_view(slow_member.name).disk.slow else not disk.slow
+
+
+def next_slow_replacement(model: Model, state: Assessment) -> tuple[Member, float] | None:
+    """Return the slow follower that will be replaced unless it recovers, and when; or None."""
+    period = model.slow_period
+    members = model.record.members
+    allowed = model.settings.repair_slow_members and len(period.replaced) < MAX_REPLACEMENTS
+    if not allowed or not state.healthy:
+        return None
+    for member in members:
+        if member.name not in period.slow_since or member.id == state.leader:
+            continue
+        if member.leaving or member.outside is not None:
+            continue
+        if member.name in period.replaced:
+            continue  # the operator has cancelled its replacement
+        if all(_can_take_over(model, other, member, state) for other in members if other != member):
+            return member, period.slow_since[member.name] + REPLACE_AFTER_SECONDS
+    return None
+
+
+def _mark_for_replacement(context: Context, member: Member) -> Context:
+    """Mark `member` as leaving.  It is removed once its replacement serves."""
+    period = context.model.slow_period
+    context = context.update(slow_period=evolve(period, replaced=period.replaced | {member.name}))
+    return context.update_member(evolve(member, leaving=BY_SLOWNESS))
+
+
+def _cancel_needless_replacements(context: Context, state: Assessment) -> Context:
+    """Unmark a member that is no longer known to be slow, unless its replacement was added."""
+    record = context.model.record
+    if not state.healthy or len(record.members) > record.target_size:
+        return context
+    for member in record.members:
+        if member.leaving == BY_SLOWNESS and member.name not in state.performance.slow:
+            period = context.model.slow_period
+            period = evolve(period, replaced=period.replaced - {member.name})
+            context = context.update(slow_period=period).update_member(evolve(member, leaving=""))
+    return context

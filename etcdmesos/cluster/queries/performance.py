@@ -1,0 +1,83 @@
+"""These queries find the members that answer probes, but are slow or apply no writes.
+
+Each member is compared with its peers.  If all are slow, the cause is not in one member, and
+replacing it would only add load.  `health/measurements.py` collects the measurements, and `assess`
+gives the result to the verdict, the gate, the planners and the proxies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from attrs import frozen
+
+from etcdmesos.cluster.queries.quorum import has_quorum
+from etcdmesos.cluster.state.disk import Disk
+from etcdmesos.cluster.state.model import MemberView
+from etcdmesos.cluster.state.slowness import SLOWDOWN_FACTOR
+
+SUSPECT_AFTER_SECONDS = 1.0
+"""A healthy member applies a committed entry within this time."""
+
+
+@frozen(kw_only=True)
+class Performance:
+    """The names of the voters that answer, but do not keep up."""
+
+    stuck: tuple[str, ...] = ()
+    """These voters have stopped applying writes, so they do not serve."""
+    slow: tuple[str, ...] = ()
+    """These voters have been much slower than their peers for a while."""
+    suspect: tuple[str, ...] = ()
+    """These voters did not keep up at their last probe.  That may pass, so it is not reported."""
+    stalling_disks: tuple[str, ...] = ()
+    """These voters' disks stall, and the other voters are no quorum, so every write is delayed."""
+    stall_lasts: bool = False
+    """Whether those disks have stalled for more than a moment."""
+
+    def keeps_up(self, name: str) -> bool:
+        """Return whether the voter `name` shows no sign of slowness."""
+        return name not in self.slow and name not in self.suspect
+
+
+def compare_members(
+    views: Mapping[str, MemberView], voters: int, stuck_after: float
+) -> Performance:
+    """Judge the voters that answer, from their `views` by name.  `voters` includes the others."""
+    stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
+    stuck = tuple(name for name, view in views.items() if view.stalled_for >= stuck_after)
+    writes_wait_for_disks = has_quorum(len(views), voters) and not has_quorum(
+        len(views) - len(stalling), voters
+    )
+    return Performance(
+        # While the whole cluster waits for its disks, the members take turns to be behind.
+        stuck=() if writes_wait_for_disks else stuck,
+        slow=tuple(
+            name
+            for name, view in views.items()
+            if view.responses.slow or _disk_is_much_slower(view.disk, views.values())
+        ),
+        suspect=tuple(
+            name
+            for name, view in views.items()
+            if name in stalling or view.stalled_for >= SUSPECT_AFTER_SECONDS
+        ),
+        stalling_disks=stalling if writes_wait_for_disks else (),
+        stall_lasts=writes_wait_for_disks
+        and any(views[name].disk.slow or name in stuck for name in stalling),
+    )
+
+
+def _disk_stalls(view: MemberView) -> bool:
+    """Return whether the member's last fsyncs were very slow, or its database waits for one."""
+    blocked = view.latest is not None and view.latest.database_blocked
+    # A defragmentation blocks the database too, but does not set `stalled_since`.
+    return view.disk.stalls or (blocked and view.stalled_since is not None)
+
+
+def _disk_is_much_slower(disk: Disk, peers: Iterable[MemberView]) -> bool:
+    """Return whether `disk` is slow, while the disk of a peer is much faster."""
+    return disk.still_slow and any(
+        peer.disk.fast and SLOWDOWN_FACTOR * (peer.disk.latency or 0) <= (disk.latency or 0)
+        for peer in peers
+    )
