@@ -49,6 +49,7 @@ operating.md#upgrade-the-schedulers: reference/upgrading.md#upgrade-the-schedule
 placement.md: reference/placement.md
 production.md: guide/production.md
 production.md#logs: guide/monitoring.md#logs
+reference/etcd.md#slow-disks: reference/slow-members.md
 reliability.md: guide/concepts.md
 reliability.md#how-that-is-tested: internals/verification.md#how-that-is-tested
 reliability.md#make-chaos-minutes10-seed7: internals/verification.md#make-chaos-minutes10-seed7

@@ -297,7 +297,9 @@ story("uninstall", opening("uninstall", 1), "uninstalled", "uninstalling", minut
 finding = partial(story, verdict="healthy", phase="healthy")
 finding("drill_fails", opening("drill_fails", 2), pages="EtcdBackupDoesNotRestore")
 finding("drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupDoesNotRestore")
-finding("slow_disk", opening("slow_disk", 2), tickets="EtcdSlowDisk")
+SLOW = "given healthy\netcd etcd-1 etcd-2 etcd-3 {}-etcd-2=300\ntick 40"
+story("slow_disk", SLOW.format("fsync"), "at_risk", "healthy", tickets="EtcdSlowDisk")
+story("slow_member", SLOW.format("delay"), "at_risk", "healthy", tickets="EtcdSlowMember")
 finding("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
 finding("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
 finding("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")

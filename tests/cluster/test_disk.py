@@ -22,11 +22,11 @@ def after(*milliseconds: float | None) -> Disk:
 @pytest.mark.parametrize(
     ("milliseconds", "slow"),
     [
-        ([110] * 6, True),
-        ([110] * 5, False),
+        ([110] * 4, True),
+        ([110] * 3, False),
         ([90] * 20, False),
         ([2, 2, 60_000, 2, 2, 2], False),
-        ([500, 500, 500, 500, 500, 2] * 3, False),
+        ([2, 500, 500, 500] * 3, False),
         ([30_000, None, None] * 6, True),
         ([None] * 20, False),
         ([110] * 6 + [70] * 20, True),
@@ -38,7 +38,7 @@ def test_only_a_lasting_change_counts(milliseconds: list[float | None], slow: bo
     assert after(*milliseconds).slow is slow
 
 
-def test_the_latency_is_that_of_the_last_minute() -> None:
+def test_the_latency_is_that_of_the_last_readings() -> None:
     assert after().latency is None
     assert after(*[900] * 9, *[200] * 6).latency == pytest.approx(0.2)
 

@@ -237,3 +237,23 @@ def test_a_member_is_drained_only_while_it_serves_and_another_can_take_its_clien
     world.set(Condition.UNRESPONSIVE, 1, 3)
     world.run(5)
     assert (world.accept, world.model.routes.drain, world.closed) == ({2}, set(), set())
+
+
+def test_a_slow_member_is_drained_and_then_loses_the_clients_that_cannot_move():
+    world = World()
+    world.advise(draining=ids(2), slow=ids(2))
+    world.run(4)
+    assert (world.accept, numbers(world.model.routes.drain), world.closed) == ({1, 3}, {2}, set())
+    world.run(6)
+    assert (world.accept, world.model.routes.drain, world.closed) == ({1, 3}, set(), {2})
+    world.set(Condition.UNRESPONSIVE, 1, 3)
+    world.run(5)
+    assert world.accept == {2}
+
+
+@pytest.mark.parametrize("kind", [w.FrontKind.GATEWAY, w.FrontKind.GRPC_PROXY])
+def test_an_etcd_front_restarts_once_without_a_slow_member(kind):
+    world = World(kind)
+    world.advise(draining=ids(2), slow=ids(2))
+    world.run(30)
+    assert (world.accept, len(world.fronts)) == ({1, 3}, 2)

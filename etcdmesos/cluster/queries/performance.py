@@ -40,10 +40,15 @@ class Performance:
         return name not in self.slow and name not in self.suspect
 
 
+_ALL_KEEP_UP = Performance()
+
+
 def compare_members(
     views: Mapping[str, MemberView], voters: int, stuck_after: float
 ) -> Performance:
     """Judge the voters that answer, from their `views` by name.  `voters` includes the others."""
+    if not any(map(_shows_symptom, views.values())):
+        return _ALL_KEEP_UP  # a shortcut, because this runs many times in each step
     stalling = tuple(name for name, view in views.items() if _disk_stalls(view))
     stuck = tuple(name for name, view in views.items() if view.stalled_for >= stuck_after)
     writes_wait_for_disks = has_quorum(len(views), voters) and not has_quorum(
@@ -66,6 +71,11 @@ def compare_members(
         stall_lasts=writes_wait_for_disks
         and any(views[name].disk.slow or name in stuck for name in stalling),
     )
+
+
+def _shows_symptom(view: MemberView) -> bool:
+    disk = view.disk
+    return view.stalled_since is not None or view.responses.slow or disk.slow or disk.stalls
 
 
 def _disk_stalls(view: MemberView) -> bool:

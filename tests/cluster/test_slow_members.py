@@ -1,0 +1,214 @@
+"""Members that answer probes but are slow or stuck, and slowness that must change nothing."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.cluster.health.probes import next_probe_at
+from etcdmesos.cluster.state.settings import PROBE_JITTER
+from etcdmesos.cluster.state.slowness import Responses
+from etcdmesos.cluster.status import v1
+from tests.cluster.stage import Stage
+
+NAMES = ("etcd-1", "etcd-2", "etcd-3")
+ALL = ",".join(NAMES)
+
+
+def on_all(option, value):
+    return " ".join(f"{option}-{name}={value}" for name in NAMES)
+
+
+class Cluster(Stage):
+    """A healthy cluster that etcd-1 leads."""
+
+    @classmethod
+    def healthy(cls, settings=""):
+        cluster = cls()
+        cluster.play(f"given healthy {settings}\ntick 30")
+        return cluster
+
+    def suffer(self, trouble, seconds):
+        """Let the members behave like this for a while, and return what the scheduler did."""
+        return self.play(f"etcd {' '.join(NAMES)} {trouble}\ntick {seconds}")
+
+    @property
+    def report(self):
+        return v1.status(self.model, self.now)
+
+    @property
+    def state(self):
+        return self.report["verdict"]["state"]
+
+    @property
+    def found(self):
+        return {(finding["name"], finding["member"]) for finding in self.report["findings"]}
+
+    def members_with(self, field):
+        return [member["name"] for member in self.report["members"] if member[field]]
+
+
+def actions(log):
+    """Return the commands in `log` that disturb the cluster."""
+    verbs = ("transfer", "remove", "kill", "add", "hold", "order", "defragment")
+    return [
+        line.strip()
+        for line in log.splitlines()
+        if line.startswith("  ") and line.split()[0] in verbs
+    ]
+
+
+@pytest.mark.parametrize("trouble", ["stuck=etcd-2", "blocked=etcd-2"])
+def test_a_follower_with_a_hung_disk_blocks_a_restart_and_is_replaced(trouble):
+    cluster = Cluster.healthy()
+    cluster.play("running etcd-3 sandbox=/3")
+    cluster.suffer(trouble, 6)
+    log = cluster.play("restart etcd-3\ntick 8")
+    assert "answer accepted" in log
+    assert (cluster.state, cluster.found) == ("at_risk", {("stuck_applied_index", "etcd-2")})
+    assert cluster.members_with("serving") == ["etcd-1", "etcd-3"]
+    assert cluster.report["next"]["text"].startswith("replace etcd-2")
+    assert actions(log) == actions(cluster.play("tick 45")) == []
+    [removal] = actions(cluster.play("tick 15"))
+    assert removal.startswith("remove etcd-2")
+
+
+def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
+    cluster = Cluster.healthy()
+    assert actions(cluster.suffer(f"stuck=etcd-2 db={700 * 2**20}", 120)) == []
+
+
+@pytest.mark.parametrize(
+    ("trouble", "finding"),
+    [
+        ("delay-etcd-1=200", "slow_member"),
+        ("fsync-etcd-1=200", "slow_disk"),
+        ("fsync-etcd-1=900 progress=slow", "slow_disk"),
+        ("stuck=etcd-1", "stuck_applied_index"),
+    ],
+)
+def test_a_slow_leader_loses_its_leadership(trouble, finding):
+    cluster = Cluster.healthy()
+    assert actions(cluster.suffer(trouble, 35)) == ["transfer leadership to etcd-2"]
+    assert (cluster.state, cluster.found) == ("at_risk", {(finding, "etcd-1")})
+
+
+def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
+    cluster = Cluster.healthy("probe_interval=4")
+    leader = "etcd-1"
+    transfer_times = []
+    while cluster.now < 2100:
+        for action in actions(cluster.suffer(f"leader={leader} term=3 delay-{leader}=200", 20)):
+            leader = action.removeprefix("transfer leadership to ")
+            cluster.play("outcome done transfer")
+            transfer_times.append(cluster.now)
+    first, second, third = transfer_times
+    assert min(second - first, third - second) >= 600
+    assert cluster.members_with("leaving") == []
+
+
+def test_a_recent_transfer_does_not_delay_the_response_to_a_new_failure():
+    cluster = Cluster.healthy()
+    cluster.play("move-leader etcd-2\noutcome done transfer")
+    log = cluster.suffer("leader=etcd-2 term=3 delay-etcd-2=200", 35)
+    assert actions(log) == ["transfer leadership to etcd-1"]
+
+
+def test_a_slow_follower_loses_its_clients_until_it_recovers():
+    cluster = Cluster.healthy()
+    assert actions(cluster.suffer("delay-etcd-2=200", 30)) == []
+    assert cluster.members_with("draining") == cluster.members_with("slow") == ["etcd-2"]
+    assert cluster.report["verdict"]["text"].endswith("3 of 3 members up, but etcd-2 is slow.")
+    cluster.play("tick 300")
+    assert cluster.members_with("leaving") == ["etcd-2"]
+    cluster.suffer("", 30)
+    assert cluster.members_with("draining") == cluster.members_with("leaving") == []
+    assert (cluster.state, cluster.found) == ("healthy", set())
+
+
+def test_only_two_replacements_are_started_while_members_keep_being_slow():
+    cluster = Cluster.healthy()
+    for name in ("etcd-2", "etcd-3"):
+        cluster.suffer(f"delay-{name}=200", 340)
+        assert cluster.members_with("leaving") == [name]
+        cluster.play(f"replace {name} undo\ntick 10")
+        assert cluster.members_with("leaving") == []
+    cluster.suffer("leader=etcd-2 term=3 delay-etcd-1=200", 400)
+    assert (cluster.members_with("slow"), cluster.members_with("leaving")) == (["etcd-1"], [])
+
+
+def test_a_slow_member_stays_while_another_is_slow_too():
+    cluster = Cluster.healthy()
+    assert actions(cluster.suffer("delay-etcd-2=200 fsync-etcd-3=200", 400)) == []
+    assert cluster.members_with("leaving") == cluster.members_with("draining") == []
+
+
+@pytest.mark.parametrize(
+    ("fsync", "symptoms", "state", "ending"),
+    [
+        (1500, "progress=slow", "at_risk", "but the disks are slow."),
+        (5000, "progress=stuck stuck=etcd-2", "down", "the disks are too slow."),
+        (20000, "progress=stuck leader=none", "down", "the disks are too slow."),
+    ],
+)
+def test_slow_disks_on_all_members_are_reported_and_nothing_else(fsync, symptoms, state, ending):
+    cluster = Cluster.healthy("reseed_timeout=30")
+    cluster.play("\n".join(f"running {name} healthy=false" for name in NAMES))
+    assert actions(cluster.suffer(f"{on_all('fsync', fsync)} blocked={ALL} {symptoms}", 100)) == []
+    assert cluster.model.record.reseed is None
+    assert cluster.state == state
+    assert cluster.report["verdict"]["text"].endswith(ending)
+    assert {("slow_disk", name) for name in NAMES} <= cluster.found
+    assert "declare-dead" not in str(cluster.report)
+
+
+def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
+    cluster = Cluster.healthy()
+    cluster.suffer("nospace=etcd-1", 4)
+    cluster.suffer(f"nospace=etcd-1 blocked={ALL}", 4)
+    assert ("nospace", "etcd-1") in cluster.found
+
+
+@pytest.mark.parametrize(
+    ("trouble", "seconds"),
+    [
+        pytest.param(on_all("delay", 400), 100, id="slow scheduler"),
+        pytest.param("delay-etcd-1=30", 100, id="small difference"),
+        pytest.param("delay-etcd-1=400 fsync-etcd-1=400", 14, id="burst of writes"),
+        pytest.param(
+            "defragmenting=etcd-1 stuck=etcd-1 delay-etcd-1=400 fsync-etcd-1=400", 100, id="defrag"
+        ),
+    ],
+)
+def test_no_false_alarm(trouble, seconds):
+    cluster = Cluster.healthy()
+    for behaviour, duration in ((trouble, seconds), ("", 4), ("", 30)):
+        assert actions(cluster.suffer(behaviour, duration)) == []
+        assert (cluster.state, cluster.found) == ("healthy", set())
+
+
+@pytest.mark.parametrize("trouble", ["stuck=etcd-2", "delay-etcd-1=200", "fsync-etcd-2=200"])
+def test_the_flag_turns_off_the_actions_but_not_the_report(trouble):
+    cluster = Cluster.healthy("repair_slow_members=false")
+    assert actions(cluster.suffer(trouble, 360)) == []
+    assert cluster.members_with("leaving") == cluster.members_with("draining") == []
+    assert cluster.state == "at_risk"
+
+
+@pytest.fixture(scope="module")
+def model_with_jitter():
+    model = Cluster.healthy().model
+    return evolve(model, settings=evolve(model.settings, probe_jitter=PROBE_JITTER))
+
+
+@given(start=st.floats(100, 1e7), phase=st.floats(0, 0.5))
+def test_probes_do_not_stay_in_step_with_a_throttled_process(model_with_jitter, start, phase):
+    """The process runs for the last 50 of every 500 ms."""
+    responses = Responses()
+    now = start
+    while now < start + 35:
+        now = next_probe_at(model_with_jitter, "etcd-1", now)
+        responses = responses.with_delay(max(0.0, 0.45 - (now + phase) % 0.5), [0.001, 0.001])
+    assert responses.slow
