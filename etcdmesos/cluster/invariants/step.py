@@ -205,7 +205,7 @@ def _serving_voter_ids(model: Model) -> set[str]:
     """Return the IDs of the voters that answered their last probe and agree on the leader.
 
     The result is empty unless they are a quorum.  Members that the record or any alarm calls
-    corrupt are left out.
+    corrupt are left out, and so are members that have stopped applying writes.
     """
     alive = [member for member in voters(model.record) if not model.has_exited(member)]
     views = [
@@ -224,7 +224,8 @@ def _serving_voter_ids(model: Model) -> set[str]:
     largest_group = max(ids_by_leader.values(), key=len, default=set())
     if not has_quorum(len(largest_group), len(voters(model.record))):
         return set()
-    return largest_group - corrupt_ids
+    stuck = (view.latest for view in views if view.stalled_for >= model.settings.stuck_after)
+    return largest_group - corrupt_ids - {health.member_id for health in stuck if health}
 
 
 def _check_launches(before: Model, step: Step[Model, Record]) -> None:
