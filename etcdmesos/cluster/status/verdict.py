@@ -103,6 +103,8 @@ def _why_unknown(model: Model, now: float) -> str:
         return "etcd rejects this scheduler"
     if voters_hidden_from_scheduler(model, now):
         return "the scheduler cannot connect to the members"
+    if assess(model, now).performance.stalling_disks:
+        return "the disks are too slow"
     return "the scheduler is still checking the members"
 
 
