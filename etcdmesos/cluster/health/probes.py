@@ -108,7 +108,8 @@ def _plan_test_write(context: Context) -> Context:
         return context.wake_by(write_probe.next_probe_at)
     performance = assess(model, context.now).performance
     fast_members = [m for m in eligible if performance.keeps_up(m.name)]
-    candidates = fast_members or eligible
+    # If all are slow, begin with the leader, where a write waits for the fewest fsyncs.
+    candidates = fast_members or sorted(eligible, key=lambda m: not _leads(model, m))
     member = candidates[write_probe.tries % len(candidates)]
     # With the usual timeout, a cluster that commits every write slowly would seem to be down.
     leader_is_slow = any(_leads(model, m) for m in eligible if m not in fast_members)
