@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -24,7 +25,9 @@ def slow_disk_warnings(model: Model, now: float) -> Iterator[tuple[str, Reason]]
     """Yield the name of each member that has a slow disk, and the warning."""
     performance = assess(model, now).performance
     # A short stall is reported only if it explains why writes fail.
-    report_stall = performance.stall_lasts or model.availability.writable is False
+    report_stall = bool(performance.stalling_disks) and (
+        performance.stall_lasts or not availability(model, now).commits
+    )
     for member in model.record.members:
         if (view := fresh_view(model, member, now)) is None:
             continue
