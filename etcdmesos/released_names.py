@@ -296,6 +296,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cluster.state.migrations": "etcdmesos.cluster.state.codec",
     "etcdmesos.cluster.state.revisions": "etcdmesos.cluster.cutover",
     "etcdmesos.cluster.state.views": "etcdmesos.cluster.state.backups",
+    "etcdmesos.cluster.status.disks": "etcdmesos.cluster.status.performance",
     "etcdmesos.cluster.status.dry_runs": "etcdmesos.cluster.requests.restore",
     "etcdmesos.cluster.status.moving": "etcdmesos.cluster.status.migration",
     "etcdmesos.cluster.status.orders": "etcdmesos.cluster.requests.history",
