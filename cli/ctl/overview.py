@@ -54,12 +54,25 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     bottom = [*members, Line(), *_labelled(facts)]
     problems = list(_problems(status, now))
     proxies = _labelled(_proxies(status, verbose=verbose))
+    advice = _mark_gone(status)
     if not verbose:
         free_rows = math.inf if width is None else SCREEN[1] - 2 - _rows([*top, *bottom])
+        if advice and _rows([*advice, *_fitting(problems, 0)]) > free_rows:
+            advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
+        free_rows -= _rows(advice)
         if len(proxies) > MAX_PROXY_LINES or _rows([*problems, *proxies]) > free_rows:
             proxies = _labelled(_proxy_summary(status))
         problems = _fitting(problems, free_rows - _rows(proxies))
-    return [*top, *([Line(), *problems] if problems else []), *bottom, *proxies]
+    return [*top, *advice, *([Line(), *problems] if problems else []), *bottom, *proxies]
+
+
+def _mark_gone(status: Status) -> list[Line]:
+    """Return the commands that mark lost agents as gone, after their warning."""
+    advice = status.get("mark_gone")
+    if advice is None:
+        return []
+    commands = (Line(f"  {command}", whole=True) for command in advice["commands"])
+    return [Line(advice["text"], YELLOW), *commands]
 
 
 def _labelled(facts: Iterable[tuple[str, str]]) -> list[Line]:
@@ -83,6 +96,7 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
 def changes(status: Status, now: datetime) -> Iterator[Line]:
     """The status without the figures that always change."""
     yield from summary(status)
+    yield from _mark_gone(status)
     yield from _problems(status, now)
     for row in (_row(status, member, now) for member in status["members"]):
         about = ", ".join(filter(None, (row["role"], row["state"])))
@@ -140,7 +154,9 @@ def _fitting(lines: list[Line], rows: float) -> list[Line]:
 
 
 def _rows(lines: list[Line]) -> int:
-    return sum(len(wrapped(line, SCREEN[0])) for line in lines)
+    """Return how many rows `lines` take, including those that the terminal breaks itself."""
+    rows = (row for line in lines for row in wrapped(line, SCREEN[0]))
+    return sum(max(1, math.ceil(len(row) / SCREEN[0])) for row in rows)
 
 
 def _external(outside: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:

@@ -140,6 +140,20 @@ def test_an_outage_is_forecast_and_recorded_as_clients_saw_it(world):
     assert len(incident["report"].splitlines()) < 15 < len(incident["events"])
 
 
+@pytest.mark.parametrize("seconds", [15.0, 100.0], ids=["silent", "unreachable"])
+def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
+    lost = world.scheduler.model.record.members[:2]
+    world.switch_off(*(member.name for member in lost))
+    world.run(seconds)
+    suggested = re.findall(r'MARK_AGENT_GONE.*"value":"(.*?)"', "\n".join(world.screen()))
+    assert suggested == [member.agent_id for member in lost]
+    for member in lost:
+        world.mesos.mark_agent_gone(member.hostname)
+    world.run(10.0)
+    assert world.status()["verdict"]["writable"]
+    assert world.status()["mark_gone"] is None
+
+
 def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(120.0)
@@ -344,6 +358,7 @@ def test_the_worst_status_fits_one_screen(tmp_path):
     assert sum(len(line) // 81 + 1 for line in lines) < 24
     assert max(map(len, lines[:2])) <= 80
     assert any(line.endswith("more: run status -v") for line in lines)
+    assert any("status -v shows how to skip the wait" in line for line in lines)
 
 
 @pytest.mark.parametrize(

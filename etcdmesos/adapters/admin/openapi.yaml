@@ -383,6 +383,15 @@ components:
                 at: {$ref: "#/components/schemas/MomentOrNone", description: Empty if the text describes the present}
                 details: {type: array, items: {type: string}, description: What else the scheduler is waiting for}
               required: [text, at, details]
+        mark_gone:
+          description: How to tell Mesos that silent machines are off; null unless quorum is lost and a member survives
+          anyOf:
+            - type: "null"
+            - type: object
+              properties:
+                text: {type: string, description: "The machines, and what to make sure of first"}
+                commands: {type: array, items: {type: string}, description: "A shell command for each machine, in the same order"}
+              required: [text, commands]
         data_loss:
           description: Set after a reseed or an automatic restore, until an operator acknowledges it
           anyOf:

@@ -168,6 +168,11 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
     def _shutdown(self) -> None:
         """pymesos' place for the TEARDOWN: nothing."""
 
+    @property
+    def secure(self) -> bool:
+        """Return whether the master of this subscription uses HTTPS."""
+        return self._address is not None and self._address.secure
+
     def change_master(self, master: str) -> None:
         """Nothing: a redirect is followed by `_live`, and one Subscribe is one attempt."""
 

@@ -92,6 +92,7 @@ class SubscriptionEvents:
         event = Subscribed(
             framework_id=driver.framework_id,
             master=driver.master,
+            secure=driver.secure,
             principal_refused=driver.principal_refused,
         )
         with self._lock:

@@ -64,6 +64,7 @@ def handle_subscribed(context: Context) -> Context:
             subscribed=True,
             subscribed_at=context.now,
             master=event.master,
+            secure=event.secure,
             principal_refused=event.principal_refused,
             unreconciled_tasks=tasks_to_reconcile,
             reconcile_at=context.now,

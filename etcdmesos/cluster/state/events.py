@@ -115,6 +115,8 @@ class Subscribed(Event):
     master: str
     principal_refused: bool = False
     """Whether the subscription has no principal, as the framework was registered without one."""
+    secure: bool = field(default=False, repr=False)
+    """Whether the master uses HTTPS."""
 
 
 @frozen(kw_only=True)

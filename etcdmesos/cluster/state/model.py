@@ -116,6 +116,8 @@ class MesosLink:
     without one, and Mesos cannot add it later."""
     master: str = ""
     """The master's address, as host:port."""
+    secure: bool = False
+    """Whether the master uses HTTPS."""
     reason: str = ""
     """Why there is no subscription."""
     unreconciled_tasks: frozenset[str] = frozenset()

@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import backup_list, s3_settings
 from etcdmesos.cluster.status.forecast import forecast_stats
+from etcdmesos.cluster.status.lost_agents import mark_gone_advice
 from etcdmesos.cluster.status.proxies import SeenProxy, proxy_list
 from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
@@ -50,6 +51,7 @@ def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[
     return {
         "verdict": verdict(model, now),
         "next": forecast_stats(model, now),
+        "mark_gone": mark_gone_advice(model, now),
         "data_loss": _data_loss_json(model),
         "security": _security_json(model),
         "schedulers": scheduler_list(model),

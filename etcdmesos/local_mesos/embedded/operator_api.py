@@ -69,6 +69,8 @@ class OperatorApi:
             return self._subscribe()
         if kind == "TEARDOWN":
             return self._teardown(call)
+        if kind == "MARK_AGENT_GONE":
+            return self._mark_agent_gone(call)
         if not isinstance(kind, str) or kind not in self._answers:
             text = "Failed to validate master::Call: Expecting 'type' to be present"
             raise Refused(400, text)
@@ -102,6 +104,16 @@ class OperatorApi:
         if framework is None:
             raise Refused(400, "No framework found with specified ID")
         self._leader.frameworks.remove(framework)
+        return answer(200)
+
+    def _mark_agent_gone(self, call: Json) -> Response:
+        if not calls.present(call, "mark_agent_gone.agent_id"):
+            text = "Failed to validate master::Call: Expecting 'mark_agent_gone' to be present"
+            raise Refused(400, text)
+        agent_id = calls.identifier(call["mark_agent_gone"]["agent_id"])
+        self._leader.agents.mark_gone(agent_id)
+        if agent_id not in self._books.registry.gone:
+            raise Refused(404, f"Agent '{agent_id}' not found")
         return answer(200)
 
     def _master(self) -> Json:

@@ -1,0 +1,82 @@
+"""The commands with which an operator tells Mesos that the machines of a lost majority are off.
+
+Mesos accepts MARK_AGENT_GONE before it has noticed the loss, unlike `declare-dead`.  But the call
+cannot be undone, and stops all tasks of an agent that still runs.  So it is never suggested for a
+machine that shows a sign of life.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from typing import Any
+
+from etcdmesos.cluster.health.availability import (
+    availability,
+    is_silent_without_report,
+    voters_hidden_from_scheduler,
+)
+from etcdmesos.cluster.queries.expiry import locked_out
+from etcdmesos.cluster.queries.members import is_silent, reachable_members, statuses
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.state.availability import State
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.mesos.tasks import TaskState
+
+
+def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
+    """Return the field `mark_gone` of /v1/status, or None if no reseed waits for lost machines."""
+    hosts = _lost_hosts(model, now) if _waits_for_quorum(model, now) else {}
+    # Without a survivor there is nothing to reseed from, and the machines have the only copies.
+    if not hosts or all(member.agent_id in hosts for member in reachable_members(model)):
+        return None
+    verb = "is" if len(hosts) == 1 else "are"
+    return {
+        "text": (
+            f"If you have made sure that {', '.join(hosts.values())} {verb} off, tell Mesos to "
+            "skip the wait.  This is permanent, and can lose the last writes."
+        ),
+        "commands": [_mark_gone_command(model, agent_id) for agent_id in hosts],
+    }
+
+
+def _waits_for_quorum(model: Model, now: float) -> bool:
+    """Return whether no quorum commits writes, and a reseed or restore has yet to begin."""
+    current = availability(model, now)
+    no_quorum = current.state is State.DOWN and not current.commits and not locked_out(model, now)
+    return no_quorum and model.phase in ("degraded", "reconfiguring")
+
+
+def _lost_hosts(model: Model, now: float) -> dict[str, str]:
+    """Return the hostnames of the voters' machines that may be off, by agent ID."""
+    live_agents = {
+        member.agent_id
+        for member in model.record.members
+        if member.tasks and not (model.has_exited(member) or _seems_off(model, member, now))
+    }
+    return {
+        member.agent_id: member.hostname
+        for member in voters(model.record)
+        if _seems_off(model, member, now) and member.agent_id not in live_agents
+    }
+
+
+def _seems_off(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` is silent, and neither its executor nor its agent explains that."""
+    if not is_silent(model, member) or member.name in voters_hidden_from_scheduler(model, now):
+        return False
+    # After TASK_LOST or TASK_UNKNOWN, the master has forgotten the agent and would answer 404.
+    return is_silent_without_report(model, member, now) or any(
+        status.state is TaskState.UNREACHABLE and status.agent_id == member.agent_id
+        for status in statuses(model, member)
+    )
+
+
+def _mark_gone_command(model: Model, agent_id: str) -> str:
+    """Return the shell command that marks the agent as gone at the leading master."""
+    url = f"{'https' if model.mesos.secure else 'http'}://{model.mesos.master}/api/v1"
+    call = {"type": "MARK_AGENT_GONE", "mark_agent_gone": {"agent_id": {"value": agent_id}}}
+    body = json.dumps(call, separators=(",", ":"))
+    # Mesos rejects credentials with an empty body, so -i is needed to see the result.
+    return shlex.join(["curl", "-i", url, "-H", "Content-Type:application/json", "-d", body])

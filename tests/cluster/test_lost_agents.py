@@ -1,0 +1,65 @@
+"""For which agents the status suggests MARK_AGENT_GONE."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.state.events import Subscribed
+from etcdmesos.cluster.status import v1
+from tests.cluster.stage import Stage
+
+TWO_SILENT = "etcd etcd-3 leader=none"
+
+
+def commands(stage: Stage) -> list[list[str]]:
+    advice = v1.status(stage.model, stage.now)["mark_gone"]
+    return [shlex.split(command) for command in advice["commands"]] if advice else []
+
+
+def agents(stage: Stage) -> list[str]:
+    calls = (json.loads(words[-1]) for words in commands(stage))
+    return [call["mark_agent_gone"]["agent_id"]["value"] for call in calls]
+
+
+def played(story: str) -> Stage:
+    stage = Stage()
+    stage.play(f"given healthy\n{story}\ntick 15")
+    return stage
+
+
+@pytest.mark.parametrize(
+    ("story", "suggested"),
+    [
+        (TWO_SILENT, ["a", "b"]),
+        (f"{TWO_SILENT}\nunreachable etcd-1 etcd-2", ["a", "b"]),
+        (f"{TWO_SILENT}\nrunning etcd-1 healthy=false", ["b"]),
+        (f"{TWO_SILENT}\nfailed etcd-1", ["b"]),
+        (f"{TWO_SILENT}\ngone_by_operator etcd-1", ["b"]),
+        (f"{TWO_SILENT}\nlost etcd-1 etcd-2", []),
+        (f"{TWO_SILENT}\nrunning etcd-1 etcd-2 healthy=true\ntick 200", []),
+        ("etcd etcd-2 etcd-3 leader=none\nunreachable etcd-1 etcd-2", ["a"]),
+        ("etcd etcd-1 etcd-2\nunreachable etcd-3", []),
+        ("etcd leader=none", []),
+    ],
+)
+def test_only_silent_machines_of_a_cluster_with_a_survivor_but_no_quorum(story, suggested):
+    assert agents(played(story)) == suggested
+
+
+def test_not_an_agent_on_which_another_member_answers():
+    stage = played(TWO_SILENT)
+    record = stage.model.record
+    survivor = evolve(record.member("etcd-3"), agent_id="b")
+    stage.model = evolve(stage.model, record=record.with_member(survivor))
+    assert agents(stage) == ["a"]
+
+
+def test_the_command_has_the_url_of_the_current_master():
+    stage = played("disconnected closed")
+    stage.feed(Subscribed(framework_id="fw-1", master="other:5050", secure=True))
+    stage.play(f"record stored\nrunning etcd-1 etcd-2 etcd-3 reconciled\n{TWO_SILENT}\ntick 15")
+    assert "https://other:5050/api/v1" in commands(stage)[0]
