@@ -45,6 +45,7 @@ events:
   inverse_offer_rescinded: Mesos has rescinded an inverse offer.
   maintenance_read: The master's maintenance schedule was read.
   last_words_read: A task stopped without reporting a reason, and the last lines of its executor's stderr were read.
+  sandbox_listed: An agent listed the sandbox of a member that has exited.
   agent_lost: The master has declared an agent lost.
   executor_lost: An agent reports that an executor has exited.
   executor_said: An executor sent a message.
@@ -123,6 +124,7 @@ transitions:
   - {trigger: inverse_offer_rescinded, source: '*', before: drop_inverse_offer, why: the schedule shows whether the maintenance was cancelled}
   - {trigger: maintenance_read, source: '*', before: handle_maintenance_read, why: members are replaced before their machines go down}
   - {trigger: last_words_read, source: '*', before: handle_executor_stderr, why: the output may explain why the task stopped}
+  - {trigger: sandbox_listed, source: '*', before: handle_sandbox_listed, why: a member without data is replaced without trying a restart}
   - {trigger: agent_lost, source: '*', before: handle_agent_lost, why: Mesos reports each of the agent's tasks separately}
   - {trigger: executor_said, source: '*', before: [handle_executor_report, handle_leftover_report, handle_backup_report, handle_certificate_request], why: executors report their state in messages}
   - {trigger: restorable_checked, source: '*', before: handle_restorable_checked, why: a backup that cannot be restored is replaced at once}

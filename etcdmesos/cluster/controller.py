@@ -42,6 +42,7 @@ from etcdmesos.cluster.membership import (
     maintenance,
     reconcile,
     relaunch,
+    sandbox_check,
     slow_members,
 )
 from etcdmesos.cluster.membership.client_drain import drains_before_removal
@@ -246,7 +247,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(leftover_orders, leftover_tasks, leftovers, rebuild, volumes),
     *(adoption, alarm, closing, comparing, defrag, migration, probes, rollout),
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
-    *(stopping, uninstall),
+    *(sandbox_check, stopping, uninstall),
 )
 """The chart finds its actions here by name.  Each is defined in the module of its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -23,6 +23,7 @@ from etcdmesos.cluster.corruption.suspect_log import handle_mark_suspect_log_out
 from etcdmesos.cluster.defrag.running import handle_defrag_outcome
 from etcdmesos.cluster.health.probes import next_probe_at
 from etcdmesos.cluster.membership.leader_transfer import handle_leader_transfer_outcome
+from etcdmesos.cluster.membership.sandbox_check import handle_sandbox_not_listed
 from etcdmesos.cluster.migration.adoption import handle_external_cluster_not_found
 from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_resubscribe
 from etcdmesos.cluster.observe.store import uninstalled_message
@@ -347,6 +348,7 @@ _RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]]
     c.SignCertificate: _handle_signing_failure,
     c.ReadMasterState: _handle_master_state_failure,
     c.ReadLastWords: _handle_stderr_read_failure,
+    c.ListSandbox: handle_sandbox_not_listed,
     c.Launch: _handle_launch_result,
     c.Decline: _handle_decline_result,
     c.DestroyVolumes: _handle_destroy_volumes_result,

@@ -30,10 +30,10 @@ from etcdmesos.executor.plans import plan_stop
 from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, SPACE_CHECK_INTERVAL
 from etcdmesos.protocol.member_spec import generation_of, oldest_to_keep
 from etcdmesos.protocol.orders import BackupKept, Discard
+from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.statemachine.context import event_of
 
 FOLDER = "reseed"
-ASIDE = "aside"
 
 
 def aside_path(model: Model, generation: int) -> str:

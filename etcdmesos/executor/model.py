@@ -23,6 +23,7 @@ from etcdmesos.protocol.orders import (
     SavedSnapshot,
     Seed,
 )
+from etcdmesos.protocol.sandbox import DATA
 from etcdmesos.statemachine.context import Stateful, StepContext, with_fields
 
 
@@ -373,7 +374,7 @@ class Model(Stateful):
     @property
     def data_directory(self) -> str:
         assert self.spec is not None
-        return f"data/{self.spec.name}"
+        return f"{DATA}/{self.spec.name}"
 
     @property
     def outage_to_report(self) -> Outage | None:

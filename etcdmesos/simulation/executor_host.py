@@ -169,6 +169,7 @@ class _EtcdPort:
         elif source:
             disk.delete(target)
             disk.rename(source, target)
+            disk.taken_over.add(source)
             if self._hosts.watcher is not None:
                 self._hosts.watcher.moved(self._host, source, target)
             self._post(EtcdPrepared(version=self._hosts.version))

@@ -58,6 +58,10 @@ class Disk:
     """There is room for no further snapshot or copy."""
     on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
     """Told of what was deleted, and where it was."""
+    taken_over: set[str] = field(factory=set, init=False)
+    """The paths from which a later task has taken the data, leaving a note in their sandbox."""
+    orphaned: set[str] = field(factory=set, init=False)
+    """The folders that Mesos has deleted and forgotten."""
     _content: dict[str, OnDisk] = field(factory=dict)
     _hidden: dict[str, OnDisk] = field(factory=dict)
     _links: dict[str, str] = field(factory=dict)
@@ -79,6 +83,7 @@ class Disk:
 
     def orphan(self, folder: str) -> None:
         """Drop what is hidden below a folder that Mesos has forgotten: no task can reach it."""
+        self.orphaned.add(folder)
         below = f"{folder}/"
         self._hidden = {path: x for path, x in self._hidden.items() if not path.startswith(below)}
 

@@ -160,6 +160,7 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.Subscribe: lambda a: f"subscribe as {a.framework_id or 'a new framework'}",
     c.SendMessage: _order,
     c.ReadMasterState: lambda _: "read the master's state",
+    c.ListSandbox: lambda a: f"list {a.path} on {a.agent_id}",
     c.ReadLastWords: lambda a: f"read the last words of {a.status.task_id}",
     c.LoadRecord: lambda _: "load the record",
     c.DeleteRecord: lambda _: "delete the record",

@@ -88,6 +88,7 @@ class Stage(
         self.probes: list[Command] = []
         self.schedule: tuple[MachineWindow, ...] | None = None
         self.reads_schedule = False
+        self.scripts_listings = False
         self.lines: list[str] = []
         self.muted = False
         self.ended = False
@@ -128,6 +129,7 @@ class Stage(
             c.ReadMaintenance,
             c.ListLogs,
             c.CheckRestorable,
+            *(() if self.scripts_listings else (c.ListSandbox,)),
             *((ReadChanges, OpenLog) if self.logged else ()),
         )
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
@@ -152,7 +154,13 @@ class Stage(
         self.probes += [x for x in step.commands if isinstance(x, answered)]
         self.reads_schedule |= any(isinstance(x, c.ReadMaintenance) for x in step.commands)
         self._show_schedule()
+        self._refuse_listings(step.commands)
         self._answer_probes()
+
+    def _refuse_listings(self, commands: Iterable[Command]) -> None:
+        for command in commands:
+            if isinstance(command, c.ListSandbox) and not self.scripts_listings:
+                self.feed(e.CommandFailed(command=command, reason="403"), "ListSandbox", quiet=True)
 
     def _show_schedule(self) -> None:
         if self.reads_schedule and self.schedule is not None:
@@ -669,6 +677,14 @@ class Stage(
         else:
             said = e.LastWordsRead(member=command.member, status=command.status, text=text)
             self.feed(said, task)
+
+    def do_agents_list_sandboxes(self) -> None:
+        """From here on the script answers with `sandbox`.  By default, agents refuse at once."""
+        self.scripts_listings = True
+
+    def do_sandbox(self, task: str, *entries: str) -> None:
+        """The agent lists the task's sandbox: `sandbox etcd-1 data stderr`."""
+        self.feed(e.SandboxListed(task_id=_task_id(task), entries=entries), task)
 
     def _agent_of(self, task_id: str) -> str:
         assert self.model is not None

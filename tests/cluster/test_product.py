@@ -197,6 +197,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.FindOutsiders(client_urls=("http://a:2379",))
     ended = make.status(task.id, TaskState.FAILED)
     yield c.ReadLastWords(member=member.name, status=ended, framework_id="fw-1")
+    yield c.ListSandbox(task_id=task.id, agent_id=task.agent_id, path="/a")
     yield c.AcceptInverseOffers(offer_ids=("i-1",))
     yield c.Suppress()
     yield c.Revive()
@@ -316,6 +317,7 @@ def events_of(model: Model) -> Iterator[Event]:
     for task in ("etcd-1-1", "etcd-77-1"):
         ended = make.status(task, TaskState.FAILED)
         yield e.LastWordsRead(member="etcd-1", status=ended, text="no room")
+        yield e.SandboxListed(task_id=task, entries=("stderr",))
     yield e.AgentLost(agent_id="a")
     for agent, end in (("a", 0.0), ("a", 1e12), ("nobody's", 1e12)):
         window = Unavailability(start=0.0, end=end)
@@ -513,7 +515,7 @@ ANYTHING = st.deferred(
 REPEATED = (
     *(c.Acknowledge, c.AnswerOperator, c.Decline, c.Kill, c.Reconcile, c.SendMessage, c.Shutdown),
     *(c.AbandonBackup, c.ReadLastWords, c.Revive, c.SignCertificate, c.Suppress),
-    *(c.AcceptInverseOffers, c.UnpublishSnapshot),
+    *(c.AcceptInverseOffers, c.ListSandbox, c.UnpublishSnapshot),
 )
 """What goes by its own timers, or answers what somebody else repeats."""
 

@@ -20,7 +20,7 @@ import pytest
 
 from tests.end_to_end.clusters import Cluster, cluster, local_cluster
 from tests.end_to_end.json_api import call, keys
-from tests.end_to_end.reseeds import QUICK_TO_LOSE, stopped
+from tests.end_to_end.reseeds import QUICK_TO_LOSE, lead, stopped
 from tests.end_to_end.schedulers import PROBES
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import lost_revisions
@@ -79,9 +79,13 @@ def test_an_executor_killed(tmp_path: Path) -> None:
         after = here.members()["etcd-2"]
         same = ("id", "hostname", "clientURL")
         assert [after[key] for key in same] == [before[key] for key in same]
+        lead(here, "etcd-3")  # a leader's sandbox is not listed
+        until(lambda: here.healthy()["leader"] == "etcd-3", "the scheduler knows the leader")
         here.destroy("etcd-2")
         heals_without(here, "etcd-2")
         assert here.stand.etcds(*others) == others
+        events = get(here.scheduler.admin, "/events")[1]
+        assert "the sandbox of etcd-2-2 has no data" in str(events)
 
 
 def _etcd_restarts_in_place(here: Cluster, name: str) -> None:

@@ -21,12 +21,13 @@ from etcdmesos.adapters.sandbox import own_data
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
 from etcdmesos.adapters.sandbox.lock import hold
-from etcdmesos.adapters.sandbox.own_data import MOVED_FILE, DataOutOfSight, NoSuchData
+from etcdmesos.adapters.sandbox.own_data import DataOutOfSight, NoSuchData
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.protocol.member_spec import MemberSpec
+from etcdmesos.protocol.sandbox import MOVED_FILE
 from tests.executor.test_agent import Posted
 from tests.executor.test_log_end import state, write_log
 from tests.executor.world import SPEC

@@ -114,6 +114,18 @@ def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
     assert f"- Cause: {name} on {host} " in incident["report"]
 
 
+@pytest.mark.parametrize(("sandbox_remains", "launches"), [(True, 1), (False, 2)])
+def test_a_repair_takes_one_launch_if_the_agent_shows_no_data(world, sandbox_remains, launches):
+    world.executors.keeps_sandboxes = sandbox_remains
+    follower = next(member for member in world.status()["members"] if not member["leader"])
+    executor = world.executors.with_task(follower["task"])
+    executor.container.host.disk.delete(executor.etcd.options.data_directory)
+    executor.kill()
+    world.run(20.0)
+    assert world.status()["phase"] == "healthy"
+    assert sum(event["kind"] == "launch" for event in world.history()) == 3 + launches
+
+
 def test_an_outage_is_forecast_and_recorded_as_clients_saw_it(world):
     world.switch_off("etcd-1", "etcd-2")
     world.run(15.0)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 from attrs import evolve, frozen
@@ -23,12 +24,14 @@ from etcdmesos.adapters.mesos.master_reading import (
     agent_paths,
     authorization_header,
 )
-from etcdmesos.cluster.state.commands import Command, ReadLastWords
-from etcdmesos.cluster.state.events import Event, LastWordsRead
+from etcdmesos.cluster.state.commands import Command, ListSandbox, ReadLastWords
+from etcdmesos.cluster.state.events import Event, LastWordsRead, SandboxListed
 from etcdmesos.errors import BadUsage
 from etcdmesos.mesos.master_state import AgentAddressParser, summarize_stderr, virtual_sandbox_path
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+T = TypeVar("T")
 
 SECONDS = 5.0
 """For each question, to the master and to an agent."""
@@ -123,6 +126,11 @@ class Sandboxes:
             data = self._asked(agent, path, begin)[1][: end - begin]
             text = data.decode(errors="replace") + text
 
+    def entries(self, agent_id: str, path: str) -> tuple[str, ...]:
+        """Return the names in a folder.  Raises Unreadable, as Missing for an unknown path."""
+        query = urlencode({"path": path})
+        return self._get_json(self._agent(agent_id), f"/files/browse?{query}", _parse_listing)
+
     def download(self, agent_id: str, path: str) -> Generator[bytes, None, None]:
         """A whole file, block by block.  Raises Unreadable, also while it is read."""
         agent = self._agent(agent_id)
@@ -168,10 +176,14 @@ class Sandboxes:
         """The offset and the data of an agent's answer to /files/read; for the offset -1 that is
         the file's size, and nothing."""
         query = urlencode({"path": path, "offset": offset, "length": PIECE_BYTES})
+        return self._get_json(agent, f"/files/read?{query}", _parse_piece)
+
+    def _get_json(self, agent: MasterAddress, target: str, parse: Callable[[Any], T]) -> T:
+        """Request `target` from the agent, and `parse` its JSON.  Raises Unreadable."""
         try:
             with request(
                 "GET",
-                f"{agent.url}/files/read?{query}",
+                f"{agent.url}{target}",
                 limits=Limits(total=SECONDS),
                 headers={"Accept": "application/json", **authorization_header(self._credentials)},
                 cancellation=self._cancellation,
@@ -179,12 +191,20 @@ class Sandboxes:
             ) as answer:
                 _check(agent, answer)
                 # Agents pass on bytes that are no text.
-                told = json.loads(answer.body(_ANSWER_BYTES).decode("utf-8", "surrogateescape"))
-                return int(told["offset"]), told["data"].encode("utf-8", "surrogateescape")
+                text = answer.body(_ANSWER_BYTES).decode("utf-8", "surrogateescape")
+                return parse(json.loads(text))
         except (RequestFailed, BadUsage) as error:
             raise _no_answer(agent, error) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
             raise Unreadable(f"the response from agent {agent.place} cannot be read") from error
+
+
+def _parse_piece(body: Any) -> tuple[int, bytes]:
+    return int(body["offset"]), body["data"].encode("utf-8", "surrogateescape")
+
+
+def _parse_listing(body: Any) -> tuple[str, ...]:
+    return tuple(entry["path"].rpartition("/")[2] for entry in body)
 
 
 def _no_answer(agent: MasterAddress, error: Exception) -> Unreadable:
@@ -223,3 +243,23 @@ class LastWordsReader(Port):
         path = f"{virtual_sandbox_path(command.framework_id, status.executor_id)}/stderr"
         words = summarize_stderr(self._sandboxes.read(status.agent_id, path).text)
         return LastWordsRead(member=command.member, status=status, text=words)
+
+
+class SandboxLister(Port):
+    """A CommandPort that lists the sandboxes of exited members."""
+
+    carries_out = (ListSandbox,)
+    harmless = carries_out
+    close_seconds = _CLOSE_SECONDS
+
+    def __init__(self, sandboxes: Sandboxes, post: Post[Event]) -> None:
+        super().__init__(post, OrderedWorker("sandbox-listing"))
+        self._sandboxes = sandboxes
+
+    def _interrupt_commands(self) -> None:
+        self._sandboxes.close()
+
+    def _carry_out(self, command: Command) -> Event:
+        assert isinstance(command, ListSandbox)
+        entries = self._sandboxes.entries(command.agent_id, command.path)
+        return SandboxListed(task_id=command.task_id, entries=entries)

@@ -46,8 +46,9 @@ from etcdmesos.executor.events import (
     EtcdStarted,
     MemberProbed,
 )
-from etcdmesos.executor.holding import ASIDE, FOLDER
+from etcdmesos.executor.holding import FOLDER
 from etcdmesos.protocol.member_spec import generation_of
+from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port

@@ -20,12 +20,10 @@ from etcdmesos.adapters.sandbox.lock import hold, in_use, locked
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import OwnData
-from etcdmesos.executor.holding import ASIDE, FOLDER
+from etcdmesos.executor.holding import FOLDER
 from etcdmesos.protocol.member_spec import generation_of
+from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
 
-MOVED_FILE = "MOVED"
-"""In a sandbox whose data went to another one: one line with the path of that one.  A scheduler may
-have heard of the older sandbox alone."""
 AGENTS = "slaves"
 """The folder below an agent's work directory that has all sandboxes; there as long as our own is,
 unless we are in another file system."""
@@ -99,7 +97,7 @@ def find(own: OwnData, ours: Path, name: str) -> Path:
         # A container with an image sees its own sandbox alone.
         first = ((there.parent if there else ours) / first).resolve()
     for sandbox in _sandboxes(first, there):
-        path = sandbox / "data" / name
+        path = sandbox / DATA / name
         found = path if _is_of(path, own.member_id) else _aside(own, sandbox, name)
         if found is not None:
             return found
@@ -109,14 +107,14 @@ def find(own: OwnData, ours: Path, name: str) -> Path:
             f"it is no longer in {own.sandbox}, and is not under the agent's current --work_dir, "
             f"{there.parent}: move the contents of the previous work directory there"
         )
-    on_volume = (ours / "data").is_symlink()
+    on_volume = (ours / DATA).is_symlink()
     if agents is not None and there is None and not on_volume:
         raise DataOutOfSight(
             f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
     for sandbox in (*_sandboxes(first, there), ours):  # which may have a volume
-        if damage := _damage(sandbox / "data" / name):
+        if damage := _damage(sandbox / DATA / name):
             raise DataOutOfSight(f"{sandbox}/data/{name} exists, but its log is damaged: {damage}")
     raise NoSuchData(f"{first} has no data for {name}")
 
@@ -212,7 +210,7 @@ def _copy(source: Path, target: Path) -> None:
 # A persistent volume: the sandbox has links to it, so nobody else need know.  What a reseed sets
 # aside is on it, too: that is renamed, which works within one disk only.
 
-FOLDERS = ("data", ASIDE, FOLDER)
+FOLDERS = (DATA, ASIDE, FOLDER)
 
 
 def move_in(sandbox: Path, volume: Path) -> BufferedWriter:

@@ -21,6 +21,7 @@ from etcdmesos.cluster.membership.restartable import (
     members_to_restart,
     next_restart,
 )
+from etcdmesos.cluster.membership.sandbox_check import check_sandbox
 from etcdmesos.cluster.missing_data import record_data_reappeared
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
 from etcdmesos.cluster.queries.health import assess
@@ -50,6 +51,7 @@ def plan_restarts(context: Context) -> Context:
     """Restart every member that can restart with its data and fits on its agent."""
     context = _replace_if_too_small_to_restart(_clear_finished_recovery(context))
     for member in members_to_restart(context.model, context.now):
+        context = check_sandbox(context, member)
         if context.now < (earliest := earliest_restart_time(context.model, member)):
             context = context.wake_by(earliest)
         if context.now < (blocked_until := start_blocked_until(context.model, member)):

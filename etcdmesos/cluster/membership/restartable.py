@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from attrs import frozen
 
+from etcdmesos.cluster.membership.sandbox_check import sandbox_check_deadline
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_placement
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import all_ended, silent_for
@@ -174,6 +175,8 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     if not offers:
         return None
     for member in members_due_for_restart(model, now):
+        if sandbox_check_deadline(model, member, now) is not None:
+            continue
         claim = model.record.claim_of(member.name)
         candidates = offers_of_members_machine(
             _allowed_offers(offers, model, member, no_quorum), member, model.record

@@ -6,7 +6,7 @@ scheduler launches a task on the data.  That task exits at once if the data is s
 
 from __future__ import annotations
 
-from etcdmesos.cluster.state.model import DataSearch, Model
+from etcdmesos.cluster.state.model import DataSearch, Model, SandboxCheck
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import parse_update_data
@@ -45,3 +45,21 @@ def just_found_no_data(model: Model, member: Member, now: float) -> bool:
     """Return whether the member's last task has just exited because it found no data."""
     recent = now < data_search_of(model, member).missed_at + VALID_SECONDS
     return member.data_gone and recent and bool(member.tasks[-1].ended)
+
+
+def sandbox_check_of(model: Model, member: Member) -> SandboxCheck | None:
+    """Return the check of the member's sandbox since its last task exited, or None."""
+    return model.sandbox_checks.get(member.tasks[-1].id)
+
+
+def lost_data_while_others_serve(model: Model, member: Member, now: float) -> bool:
+    """Return whether the agent has just shown no data, and a quorum has committed a write since.
+
+    When a majority dies at once, Mesos reports the exits one by one.  Without that write, the first
+    report would start a removal in a cluster that has already lost its quorum.
+    """
+    check = sandbox_check_of(model, member)
+    committed_at = model.write_probe.committed_at
+    if check is None or check.missed_at is None or committed_at is None:
+        return False
+    return committed_at >= check.missed_at and now < check.asked_at + VALID_SECONDS

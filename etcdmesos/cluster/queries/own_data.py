@@ -15,7 +15,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, reachable_members, statuses
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.missing_data import found_no_data
+from etcdmesos.cluster.queries.missing_data import found_no_data, lost_data_while_others_serve
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
@@ -79,11 +79,13 @@ def restarts_in_place(model: Model, member: Member, now: float) -> bool:
     """Return whether an exited voter restarts with its data while the other voters serve.
 
     The voter gets the same timeout as a silent voter.  It is replaced earlier if two restarts have
-    failed, its data is corrupt or not offered, or its machine is being drained.
+    failed, its data is missing, corrupt or not offered, or its machine is being drained.
     """
     if member.role is not Role.VOTER or member.step is Step.REMOVING or member.leaves_individually:
         return False
     if not has_data(model, member) or foreign_volume_role(member, model.settings):
+        return False
+    if lost_data_while_others_serve(model, member, now):
         return False
     restart = model.restarts.get(member.name)
     if member.id in corrupt_ids(model, now) or (

@@ -72,6 +72,18 @@ class ReadLastWords(Command):
 
 
 @frozen(kw_only=True)
+class ListSandbox(Command):
+    """List the sandbox at `path` on an agent, after the task `task_id` has exited.
+
+    Ends in SandboxListed or a failure.  A path that the agent does not know is a failure.
+    """
+
+    task_id: str
+    agent_id: str
+    path: str
+
+
+@frozen(kw_only=True)
 class Launch(Command):
     """ACCEPT `offer_ids` (all of one agent) and launch `tasks`.
 

@@ -237,6 +237,15 @@ class LastWordsRead(Event):
     """One line of text, or "" if the executor wrote nothing."""
 
 
+@frozen(kw_only=True)
+class SandboxListed(Event):
+    """The answer to ListSandbox.  `task_id` is copied from the command."""
+
+    task_id: str
+    entries: tuple[str, ...]
+    """The names of all files and folders at the top of the sandbox."""
+
+
 # etcd
 
 

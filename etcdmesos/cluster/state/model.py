@@ -272,6 +272,17 @@ class DataSearch:
 
 
 @frozen(kw_only=True)
+class SandboxCheck:
+    """A request to an agent to list the sandbox of a member that has exited."""
+
+    asked_at: float
+    wait_until: float
+    """Until when the member's restart waits for the result."""
+    missed_at: float | None = None
+    """When the listing showed that the data is missing, or None if it has not."""
+
+
+@frozen(kw_only=True)
 class MembershipView:
     """etcd's member list, and the attempts at the membership change that is in progress."""
 
@@ -481,6 +492,8 @@ class Model(Stateful):
     """The restarts of each member with its own data, by member name."""
     data_searches: Mapping[str, DataSearch] = {}
     """The searches for missing data, by the name of the member or former member."""
+    sandbox_checks: Mapping[str, SandboxCheck] = {}
+    """The checks of exited members' sandboxes, by the ID of the task that exited."""
     member_returned_at: float = -math.inf
     """When a member last returned after its data was missing, or it was declared dead."""
     pending_kills: Mapping[str, PendingKill] = {}

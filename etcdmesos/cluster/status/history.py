@@ -18,7 +18,14 @@ from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code, join_reasons
 from etcdmesos.cluster.state.availability import State
-from etcdmesos.cluster.state.commands import Kill, Launch, ProbeMember, ProbeProgress, Shutdown
+from etcdmesos.cluster.state.commands import (
+    Kill,
+    Launch,
+    ListSandbox,
+    ProbeMember,
+    ProbeProgress,
+    Shutdown,
+)
 from etcdmesos.cluster.state.events import (
     CommandFailed,
     CommandUnknown,
@@ -31,6 +38,7 @@ from etcdmesos.cluster.state.events import (
     LeadershipSuspended,
     RecordPutAside,
     RecordUnavailable,
+    SandboxListed,
     SaveFailed,
     Subscribed,
     TaskUpdated,
@@ -62,6 +70,7 @@ from etcdmesos.cluster.status.verdict import verdict_history
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.volumes import volumes_lost_with_agents
 from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE
+from etcdmesos.protocol.sandbox import lacks_data
 from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.statemachine.step import Step as StepResult
 
@@ -221,6 +230,9 @@ def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryE
         stderr_note = f"its stderr ends with: {event.text}" if event.text else "its stderr is empty"
         text = f"{event.status.task_id} exited without a reason; {stderr_note}"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
+    elif isinstance(event, SandboxListed) and lacks_data(event.entries):
+        text = f"the sandbox of {event.task_id} has no data, according to its agent"
+        yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
     elif isinstance(event, _LEADERSHIP_EVENTS):
         gained = isinstance(event, LeadershipGained)
         yield HistoryEntry(
@@ -233,7 +245,7 @@ def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryE
         yield HistoryEntry(kind=HistoryKind.RECORD, text=_describe_event(event), warning=True)
     elif isinstance(event, CommandFailed | CommandUnknown):
         command = event.command
-        if not isinstance(command, ProbeMember | ProbeProgress):
+        if not isinstance(command, ProbeMember | ProbeProgress | ListSandbox):
             outcome = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
             text = f"{type(command).__name__} {outcome}: {_single_line(event.reason)}"
             yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)

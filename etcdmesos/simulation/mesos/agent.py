@@ -16,6 +16,7 @@ from etcdmesos.local_mesos.model.messages import ExitedExecutor
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.resources import Tagged, volume_of
 from etcdmesos.local_mesos.model.tasks import Executor, Task
+from etcdmesos.protocol.sandbox import MOVED_FILE
 from etcdmesos.simulation.channel import Channels, End
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.mesos.master import MASTER, Master, Wire
@@ -133,6 +134,7 @@ class Agent(agent.Agent):
         self._options = options
         self._network = channels.network
         self._disk = disk
+        self._detached = {executor.sandbox for executor in disk.ended}
 
     def start(self) -> None:
         """Start the daemon."""
@@ -156,6 +158,23 @@ class Agent(agent.Agent):
         """What no master hears counts at none."""
         self._disk.exit_unheard |= self.master is None and isinstance(message, ExitedExecutor)
         super().tell(message)
+
+    def browse(self, sandbox: str) -> tuple[str, ...] | None:
+        """Return the names in a sandbox, or None for a 404.
+
+        An agent does not show deleted sandboxes, or those of tasks that exited before it started.
+        """
+        executors = (*self._disk.executors.values(), *self._disk.ended)
+        disk = self._disk.host.disk
+        attached = {executor.sandbox for executor in executors} - self._detached - disk.orphaned
+        if sandbox not in attached:
+            return None
+        prefix = f"{sandbox}/"
+        inside = (path.removeprefix(prefix) for path in disk.paths if path.startswith(prefix))
+        names = {"stderr", "stdout", *(path.partition("/")[0] for path in inside)}
+        if any(path.startswith(prefix) for path in disk.taken_over):
+            names.add(MOVED_FILE)
+        return tuple(sorted(names))
 
     def receive(self, request: ExecutorCall, exchange: Exchange) -> None:
         """An executor's call over HTTP."""

@@ -17,6 +17,7 @@ from etcdmesos.cluster.state.commands import (
     DestroyVolumes,
     Kill,
     Launch,
+    ListSandbox,
     ReadLastWords,
     ReadMaintenance,
     ReadMasterState,
@@ -38,6 +39,7 @@ from etcdmesos.cluster.state.events import (
     LastWordsRead,
     MaintenanceRead,
     MasterStateRead,
+    SandboxListed,
     Subscribed,
 )
 from etcdmesos.local_mesos.calls import Refused
@@ -45,6 +47,7 @@ from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.simulation.channel import Channel, Channels
 from etcdmesos.simulation.clock import Timer
+from etcdmesos.simulation.mesos.agent import AGENT_PORT, Agent
 from etcdmesos.simulation.mesos.calls import event_of
 from etcdmesos.simulation.mesos.master import MASTER, Call, Master, ReadState, SubscribeCall
 from etcdmesos.simulation.mesos.options import FrameworkInfo
@@ -173,6 +176,7 @@ class SchedulerPort:
         ReadMasterState,
         ReadMaintenance,
         ReadLastWords,
+        ListSandbox,
         Launch,
         DestroyVolumes,
         Decline,
@@ -210,6 +214,9 @@ class SchedulerPort:
             return
         if isinstance(command, ReadLastWords):
             self._network.clock.call_after(SCHEDULE_SECONDS, self._read_last_words, command)
+            return
+        if isinstance(command, ListSandbox):
+            self._network.clock.call_after(SCHEDULE_SECONDS, self._list_sandbox, command)
             return
         if isinstance(command, Subscribe):
             self._end("closed in favour of a new subscription")
@@ -320,6 +327,31 @@ class SchedulerPort:
         """Executors write nothing here."""
         if not self._closed:
             self._post(LastWordsRead(member=command.member, status=command.status, text=""))
+
+    def _list_sandbox(self, command: ListSandbox) -> None:
+        agent = self._responsive_agent(command.agent_id)
+        if agent is None:
+            timeout = CommandFailed(command=command, reason="the agent does not answer")
+            self._network.clock.call_after(CALL_SECONDS, self._post_unless_closed, timeout)
+        elif (entries := agent.browse(command.path)) is None:
+            self._post_unless_closed(CommandFailed(command=command, reason="404 from the agent"))
+        else:
+            self._post_unless_closed(SandboxListed(task_id=command.task_id, entries=entries))
+
+    def _responsive_agent(self, agent_id: str) -> Agent | None:
+        """Return the agent if the master knows its address, and it would answer this scheduler."""
+        master = self._network.listener(*MASTER)
+        if not isinstance(master, Master) or agent_id not in master.books.agents:
+            return None
+        host = master.books.agents[agent_id].hostname
+        agent = self._network.listener(host, AGENT_PORT)
+        if not isinstance(agent, Agent) or agent.paused:
+            return None
+        return agent if self._network.connected(self._party, host) else None
+
+    def _post_unless_closed(self, event: Event) -> None:
+        if not self._closed:
+            self._post(event)
 
     def _read_schedule(self, command: ReadMaintenance) -> None:
         master = self._network.listener(*MASTER)

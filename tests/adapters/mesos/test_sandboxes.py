@@ -61,6 +61,9 @@ def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path |
                 place |= {"active": False, "deactivated": True}  # it is being drained
                 self.answer(200, {"slaves": [{"id": agent, **place}], "recovered_slaves": []})
                 return
+            if path == "/files/browse":
+                self.answer(status, json.loads(content))
+                return
             offset, length = int(asked["offset"][0]), int(asked["length"][0])
             if offset == -1:
                 self.answer(status, {"data": "", "offset": len(content)})
@@ -127,3 +130,16 @@ def test_why_nothing_is_read_stands_in_one_line(agent, status, why):
     with mesos(b"", status) as sandboxes, pytest.raises(Unreadable, match=why) as refused:
         sandboxes.read(agent, "/x/stderr")
     assert "\n" not in str(refused.value)
+
+
+def test_a_listing_has_the_names_without_their_folder():
+    with mesos(b'[{"path": "/x/data"}, {"path": "/x/stderr"}]') as sandboxes:
+        assert sandboxes.entries("agent-1", "/x") == ("data", "stderr")
+
+
+@pytest.mark.parametrize(
+    ("body", "status"), [(b"[]", 404), (b'[{"path": "/x/stderr"}, {}]', 200), (b'{"a": 1}', 200)]
+)
+def test_an_unknown_path_or_a_malformed_answer_is_not_a_listing(body, status):
+    with mesos(body, status) as sandboxes, pytest.raises(Unreadable):
+        sandboxes.entries("agent-1", "/x")

@@ -1,0 +1,84 @@
+"""When an agent's listing saves the launch that would look for a member's data."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from tests.cluster.stage import Stage
+
+
+def after_exit(name: str = "etcd-3", options: str = "") -> Stage:
+    """Return a cluster, led by etcd-1, in which the member has just exited."""
+    stage = Stage()
+    stage.play(f"given healthy {options}\nagents-list-sandboxes")
+    stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/s\ntick 0.1")
+    stage.asked.clear()
+    stage.play(f"failed {name}")
+    return stage
+
+
+def actions(stage: Stage) -> list[str]:
+    launched = [f"launch {x.tasks[0].id}" for x in stage.asked if isinstance(x, c.Launch)]
+    return launched + [f"remove {x.member}" for x in stage.asked if isinstance(x, c.RemoveMember)]
+
+
+def listings(stage: Stage) -> list[c.ListSandbox]:
+    return [command for command in stage.asked if isinstance(command, c.ListSandbox)]
+
+
+def test_a_member_without_data_is_removed_without_a_launch():
+    stage = after_exit()
+    stage.play("offers c\nsandbox etcd-3 stderr stdout")
+    assert listings(stage) == [c.ListSandbox(task_id="etcd-3-1", agent_id="c", path="/s")]
+    assert actions(stage) == ["remove etcd-3"]
+
+
+@pytest.mark.parametrize("entries", ["data stderr", "aside stderr", "MOVED stderr", ""])
+def test_a_member_that_may_have_data_restarts_at_once(entries):
+    stage = after_exit()
+    stage.play(f"offers c\nsandbox etcd-3 {entries}")
+    assert actions(stage) == ["launch etcd-3-2"]
+
+
+@pytest.mark.parametrize("outcome", [e.CommandFailed, e.CommandUnknown, e.CommandDone])
+def test_a_member_restarts_at_once_without_a_listing(outcome):
+    """An adapter that does not know the command may answer in any of these ways."""
+    stage = after_exit()
+    stage.play("offers c")
+    details = {} if outcome is e.CommandDone else {"reason": "404"}
+    stage.feed(outcome(command=listings(stage)[0], **details))
+    assert actions(stage) == ["launch etcd-3-2"]
+
+
+def test_a_slow_agent_is_not_awaited_and_its_answer_does_not_count_for_the_next_task():
+    stage = after_exit()
+    stage.play("offers c\ntick 1")
+    assert actions(stage) == ["launch etcd-3-2"]
+    stage.play("failed etcd-3-2\nsandbox etcd-3-1 stderr\ntick 1")
+    assert actions(stage) == ["launch etcd-3-2"]
+
+
+def test_an_old_listing_does_not_count():
+    stage = after_exit()
+    stage.play("tick 11\nsandbox etcd-3 stderr\noffers c")
+    assert actions(stage) == ["launch etcd-3-2"]
+
+
+def test_a_listing_does_not_count_if_a_second_member_has_died_unnoticed():
+    stage = after_exit()
+    stage.play("etcd etcd-1 progress=timeout\nsandbox etcd-3 stderr\nfailed etcd-2\noffers b c")
+    assert actions(stage) == ["launch etcd-2-2", "launch etcd-3-2"]
+    assert len(listings(stage)) == 1
+
+
+def test_a_task_looks_for_the_data_if_quorum_is_lost_during_the_removal():
+    stage = after_exit()
+    stage.play("sandbox etcd-3 stderr\netcd etcd-1 leader=none\nfailed etcd-2\noffers c")
+    assert actions(stage) == ["launch etcd-3-2", "remove etcd-3"]
+
+
+def test_the_sandbox_of_a_leader_or_of_a_member_with_a_volume_is_not_listed():
+    assert not listings(after_exit("etcd-1"))
+    assert not listings(after_exit(options="role=etcd volume=512"))
