@@ -202,8 +202,8 @@ class Model(Stateful):
     advice: Advice = field(factory=Advice)
     slow_since: Mapping[str, float] = {}
     """Since when the scheduler has reported each member as slow, by member ID."""
-    scheduler_failure: str = ""
-    """Why the lookup did not reach the active scheduler, or "" if it did."""
+    scheduler_failure: str | None = None
+    """Why the lookup did not reach the active scheduler: "" if it did, None before any result."""
     checks: Checks = field(factory=dict)
     """The results of the member checks, for the current endpoints."""
     routes: Routes = field(factory=Routes)

@@ -56,7 +56,7 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
     _log_scheduler(before.scheduler_failure, model.scheduler_failure)
 
 
-def _log_scheduler(old_failure: str, new_failure: str) -> None:
+def _log_scheduler(old_failure: str | None, new_failure: str | None) -> None:
     if new_failure and not old_failure:
         log.warning(
             "cannot reach the scheduler: clients may wait longer after a reseed or restore",
