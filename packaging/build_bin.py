@@ -56,10 +56,24 @@ class Executable:
     """Distributions that must not get in, not even through somebody else's import."""
     for_agents: bool = False
     """It always runs with its own Python."""
+    imported_later: tuple[str, ...] = ()
+    """Modules that main() imports during a start.  Their code is prepared like that of `entry`."""
 
 
 EXECUTABLES = {
-    "etcd-mesos-scheduler": Executable("etcdmesos.cli.scheduler"),
+    "etcd-mesos-scheduler": Executable(
+        "etcdmesos.cli.scheduler",
+        imported_later=(
+            "anyio._backends._asyncio",
+            "etcdmesos.adapters.certificates.authority",
+            "etcdmesos.adapters.etcd.progress",
+            "etcdmesos.cli.config_file",
+            "etcdmesos.cluster.controller",
+            "etcdmesos.daemons.scheduler.admin",
+            "etcdmesos.daemons.scheduler.backup_ports",
+            "h2.connection",
+        ),
+    ),
     # Fetched to every agent and started there: small, quick, and nothing compiled.
     "etcd-mesos-executor": Executable(
         "etcdmesos.cli.executor",
@@ -371,13 +385,13 @@ def main_module(entry: str, native: Iterable[str]) -> bytes:
 
 def packed(executable: Executable, content: Mapping[str, bytes], compiled: Iterable[Path]) -> bytes:
     """The executable: how it starts, its Python, and the zip of `content`."""
-    entry = executable.entry
-    at_the_start = byte_code.imported_by(entry)
+    modules = (executable.entry, *executable.imported_later)
+    at_the_start = byte_code.imported_by(modules)
     prepared = byte_code.prepared(at_the_start, content)
     library = own_python.Library.needed_by(content, at_the_start)
     ready = byte_code.prepared(
         # Those are there before any code of ours runs.
-        at_the_start - byte_code.imported_by("runpy", "-IS"),
+        at_the_start - byte_code.imported_by(["runpy"], "-IS"),
         library.sources,
         byte_code.WITHOUT_DOCSTRINGS,
     )
@@ -385,7 +399,7 @@ def packed(executable: Executable, content: Mapping[str, bytes], compiled: Itera
         **content,
         PREPARED: prepared.file,
         PREPARED_LIBRARY: ready.file,
-        PREPARED_METHODS: byte_code.written_by_attrs(entry),
+        PREPARED_METHODS: byte_code.written_by_attrs(modules),
     }
     for name, source in content.items():
         if name.endswith(".py") and name not in prepared.sources:
@@ -399,8 +413,8 @@ def packed(executable: Executable, content: Mapping[str, bytes], compiled: Itera
         for name in sorted([*members, *folders]):
             member = zipfile.ZipInfo(name)  # the year 1980, whoever builds it and when
             member.external_attr = 0o644 << 16
-            # What every start reads is not unpacked at every start.
-            stored = name in (PREPARED, PREPARED_LIBRARY, PREPARED_METHODS)
+            # Do not compress what every start reads.  Inflating gRPC alone would take 0.2 s.
+            stored = name in (PREPARED, PREPARED_LIBRARY, PREPARED_METHODS) or name.endswith(".so")
             member.compress_type = zipfile.ZIP_STORED if stored else zipfile.ZIP_DEFLATED
             archive.writestr(member, members.get(name, b""))
     return out.getvalue()

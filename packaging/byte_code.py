@@ -32,7 +32,7 @@ MARSHAL_VERSION = VALUES_ONLY if sys.version_info < (3, 14) else 5
 WITHOUT_DOCSTRINGS = 2
 """For the standard library, whose texts nobody asks for; `optimize` as `compile` has it."""
 
-# Prints what attrs has compiled once its second argument is imported.
+# Prints what attrs has compiled once its other arguments are imported.
 WATCH_THE_WRITER = """
 import importlib, json, sys
 written, writer = [], importlib.import_module(sys.argv[1])
@@ -40,14 +40,16 @@ def watched(source, file_name, mode):
     written.append((file_name, source))
     return compile(source, file_name, mode)
 writer.compile = watched
-importlib.import_module(sys.argv[2])
+for module in sys.argv[2:]:
+    importlib.import_module(module)
 print(json.dumps(written))
 """
 
-# Prints what there is once its argument is imported.
+# Prints what there is once its arguments are imported.
 WATCH_THE_START = """
 import importlib, sys
-importlib.import_module(sys.argv[1])
+for module in sys.argv[1:]:
+    importlib.import_module(module)
 print(*sys.modules)
 """
 
@@ -86,9 +88,9 @@ def prepared(modules: Iterable[str], content: Mapping[str, bytes], optimize: int
     )
 
 
-def written_by_attrs(entry: str) -> bytes:
-    """The methods that attrs writes for `entry`, as executable_start.py reads them."""
-    written = json.loads(_said_by(WATCH_THE_WRITER, WRITER, entry))
+def written_by_attrs(modules: Iterable[str]) -> bytes:
+    """The methods that attrs writes for `modules`, as executable_start.py reads them."""
+    written = json.loads(_said_by(WATCH_THE_WRITER, WRITER, *modules))
     code = {
         (file_name, without_numbers(source)): marshal.dumps(
             compiled(source, file_name), MARSHAL_VERSION
@@ -98,13 +100,13 @@ def written_by_attrs(entry: str) -> bytes:
     return MAGIC_NUMBER + marshal.dumps(code, MARSHAL_VERSION)
 
 
-def imported_by(entry: str, *options: str) -> frozenset[str]:
-    """The modules that there are once `entry` is imported, by a Python with those `options`."""
-    return frozenset(_said_by(WATCH_THE_START, entry, options=options).split())
+def imported_by(modules: Iterable[str], *options: str) -> frozenset[str]:
+    """Return all modules that a Python with these `options` has after it imports `modules`."""
+    return frozenset(_said_by(WATCH_THE_START, *modules, options=options).split())
 
 
 def _said_by(program: str, *arguments: str, options: Iterable[str] = ()) -> str:
-    """What `program` prints, which imports the last of its arguments."""
+    """What `program` prints, which imports its arguments."""
     # pip names the environment that it builds a wheel in by PYTHONPATH, too.
     path = os.pathsep.join([str(ROOT), *filter(None, [os.environ.get("PYTHONPATH")])])
     done = subprocess.run(
@@ -115,7 +117,7 @@ def _said_by(program: str, *arguments: str, options: Iterable[str] = ()) -> str:
         text=True,
     )
     if done.returncode != 0:
-        raise Refused(f"{arguments[-1]} cannot be imported: see above")
+        raise Refused("a module cannot be imported: see above")
     return done.stdout
 
 

@@ -234,15 +234,16 @@ class PreparedModules:
     ) -> None:
         self._archive = archive
         self._place = place
-        self._modules = modules
+        self._files = {name: file for name, (file, _) in modules.items()}
+        self._code = {name: code for name, (_, code) in modules.items()}
 
     def find_spec(
         self, name: str, _path: object = None, _target: object = None
     ) -> "ModuleSpec | None":
         """What importlib asks of a finder; None if the module is not one of these."""
-        if name not in self._modules:
+        if name not in self._code:
             return None
-        file_name = f"{self._place}/{self._modules[name][0]}"
+        file_name = f"{self._place}/{self._files[name]}"
         spec: ModuleSpec = importing.ModuleSpec(name, self, origin=file_name)  # type: ignore[arg-type]
         spec.has_location = True
         if file_name.endswith("/__init__.py"):
@@ -253,8 +254,8 @@ class PreparedModules:
         """An ordinary one."""
 
     def exec_module(self, module: "ModuleType") -> None:
-        """Run a module's code."""
-        _, code = self._modules[module.__name__]
+        """Run a module's code, and free its memory.  A second import reads the archive."""
+        code = self._code.pop(module.__name__)
         if module.__name__ == WRITER:
             methods = PreparedMethods(content_of(self._archive, PREPARED_METHODS))
             module.__dict__["compile"] = methods.code
@@ -263,7 +264,7 @@ class PreparedModules:
     def get_source(self, name: str) -> "str | None":
         """For tracebacks; of the standard library there is none."""
         try:
-            return self.get_data(self._modules[name][0]).decode()
+            return self.get_data(self._files[name]).decode()
         except OSError:
             return None
 

@@ -150,6 +150,16 @@ def test_its_start_compiles_no_module(name: str, tmp_path: Path) -> None:
     assert answer.stdout.split() == []
 
 
+def test_the_scheduler_inflates_no_large_module_during_a_start() -> None:
+    """A module with prepared code has no compressed .pyc file."""
+    with zipfile.ZipFile(executable("etcd-mesos-scheduler")) as archive:
+        compressed = {file.filename for file in archive.infolist() if file.compress_type}
+    assert [name for name in compressed if name.endswith(".so")] == []
+    for module in ("etcdmesos/cluster/controller", "grpc/__init__", "h2/connection", "yaml/reader"):
+        assert f"{module}.py" in compressed
+        assert f"{module}.pyc" not in compressed
+
+
 def test_a_traceback_shows_the_source(tmp_path: Path) -> None:
     """Also of modules whose code lies ready."""
     path = executable("etcd-mesos-executor")
