@@ -10,7 +10,6 @@ import threading
 
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
-from etcdmesos.daemons.scheduler.adoption import plan_adoption
 from etcdmesos.errors import BadUsage
 
 from . import scheduler_flags
@@ -48,6 +47,8 @@ def _run(values: FlagValues) -> int:
 
 
 def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
+    from etcdmesos.daemons.scheduler.adoption import plan_adoption  # slow to import
+
     if not config.adopt:
         raise BadUsage("-adopt-dry-run needs -adopt with the cluster's client URLs")
     setup = SchedulerSetup.read(config)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from etcdmesos.adapters import moments
 from etcdmesos.certificates.contents import DAY
-from etcdmesos.cli import backup_flags, config_file, master_flags, tls_flags, value_warnings
+from etcdmesos.cli import backup_flags, master_flags, tls_flags, value_warnings
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
@@ -19,7 +19,7 @@ from etcdmesos.mesos.containers import validate_image_name
 
 from . import flags as f
 from .logs import LOG_DIR, LOG_FORMAT
-from .settings import FlagValues
+from .settings import FlagValues, Setting
 
 PROGRAM = "etcd-mesos-scheduler"
 
@@ -246,8 +246,14 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValue
         FLAGS,
         arguments,
         environment,
-        read_file=lambda path, _: config_file.read(FLAGS, path),
+        read_file=lambda path, _: _read_config_file(path),
     )
+
+
+def _read_config_file(path: str) -> dict[str, Setting]:
+    from etcdmesos.cli import config_file  # YAML is slow to import
+
+    return config_file.read(FLAGS, path)
 
 
 def warnings(config: SchedulerConfig, values: FlagValues | None = None) -> list[str]:

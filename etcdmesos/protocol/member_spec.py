@@ -24,6 +24,11 @@ from etcdmesos.errors import EtcdMesosError
 _is_text = validators.instance_of(str)
 
 
+def _to_float(number: float) -> float:
+    """Wrap `float`.  attrs would need 10 ms of every start to read a builtin's signature."""
+    return float(number)
+
+
 def _to_tuple(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(values)
 
@@ -59,7 +64,7 @@ class MemberSpec:
     """`--quota-backend-bytes`."""
     options: tuple[str, ...] = field(default=(), converter=_to_tuple)
     """The operator's own etcd options, each `--name=value`."""
-    grace_seconds: float = field(default=15.0, converter=float)
+    grace_seconds: float = field(default=15.0, converter=_to_float)
     """How long a graceful stop may take."""
     restores: bool = field(default=False, validator=validators.instance_of(bool))
     """If true, etcd does not start until a command has restored a backup here."""

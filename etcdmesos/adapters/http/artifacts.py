@@ -5,7 +5,7 @@ The executor and etcd's binaries are served to the agents' fetchers by content:
     http://HOST:PORT/<sha256>/<name>
 
 What is served under a hash never changes: each file is copied at the start into a nameless
-temporary file and hashed from there, so an operator may replace it, or write over it, at any time.
+temporary file and hashed on the way, so an operator may replace it, or write over it, at any time.
 The fetcher caches by URL; because the URL holds the hash, no agent runs an outdated binary.
 
 Anybody who reaches the port can read these, so they hold no secret.  A backup does: see `Relay`.
@@ -20,7 +20,6 @@ import hmac
 import logging
 import os
 import secrets
-import shutil
 import ssl
 import stat
 import tempfile
@@ -51,6 +50,8 @@ log = logging.getLogger(__name__)
 
 _CHUNK_BYTES = 1024 * 1024
 """Measured: 3 clients x 27 MB in 0.09 s, where starlette's FileResponse (64 KiB) takes 0.29 s."""
+_COPY_BYTES = 4 * 1024 * 1024
+"""Large, because each step of a copy may wait 5 ms for Python's global lock during imports."""
 _FETCHERS = Patience(request=10.0, stall=60.0)
 """A fetch that is cut is a member that fails: agents may be far away, or busy, for a moment."""
 
@@ -189,12 +190,13 @@ def _open(path: Path) -> IO[bytes]:
 def _copy(original: IO[bytes]) -> _Artifact:
     content = tempfile.TemporaryFile()  # noqa: SIM115 - it lives as long as the server
     try:
-        shutil.copyfileobj(original, content, _CHUNK_BYTES)
+        digest = hashlib.sha256()
+        # Read the original only once, so that the hash fits the copy even if the original changes.
+        while block := original.read(_COPY_BYTES):
+            content.write(block)
+            digest.update(block)
         content.flush()
-        content.seek(0)
-        # Hashed from the copy: this is what is served, whatever happened to the original meanwhile.
-        sha256 = hashlib.file_digest(content, "sha256").hexdigest()
-        return _Artifact(sha256=sha256, size=os.fstat(content.fileno()).st_size, content=content)
+        return _Artifact(sha256=digest.hexdigest(), size=content.tell(), content=content)
     except BaseException:
         content.close()
         raise

@@ -8,6 +8,7 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from attrs import evolve
@@ -15,7 +16,6 @@ from attrs import evolve
 from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
 from etcdmesos.adapters.mesos.state_reader import wall_clock
 from etcdmesos.adapters.stores.endings import StoreWithEndings
-from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import SchedulersSeen, StopAsked
 from etcdmesos.cluster.state.model import Model
@@ -31,15 +31,16 @@ from etcdmesos.config.shared_settings import shared_settings
 from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.scheduler.address_check import AddressCheck
-from etcdmesos.daemons.scheduler.admin import AdminInterface
 from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
-from etcdmesos.daemons.scheduler.backup_ports import BackupServices
 from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
 from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
 from etcdmesos.statemachine.ports import ErasableStore
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Exit
 from etcdmesos.version import VERSION
+
+if TYPE_CHECKING:
+    from etcdmesos.cluster.controller import Controller
 
 log = logging.getLogger("etcdmesos.scheduler")
 
@@ -76,18 +77,27 @@ class Scheduler(Daemon):
         os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
         log_warnings(setup, custom_store=self._store is not None)
 
-        with ExitStack() as on_error, ThreadPoolExecutor(1, "load-charts") as pool:
+        with ExitStack() as on_error, ThreadPoolExecutor(1, "artifact-port") as pool:
             if self._store is not None:
                 on_error.callback(self._store.close)  # until the runtime owns it
-            charts = pool.submit(Controller)
             sessions = resources.enter_context(closing(master.sessions()))
             detector = resources.enter_context(closing(master.detector(sessions)))
             programs = find_programs(config, setup.certificates)
             addresses = choose_addresses(config, detector)
-            artifact_port = open_artifact_port(config, programs, addresses, resources)
-            controller = charts.result()
+            opening = pool.submit(open_artifact_port, config, programs, addresses, resources)
+            # The port copies and hashes the programs, which does not need Python's global lock.
+            # These imports take about as long, so they run at the same time.
+            from etcdmesos.cluster.controller import Controller
+            from etcdmesos.daemons.scheduler.admin import AdminInterface
+            from etcdmesos.daemons.scheduler.backup_ports import BackupServices
+
+            controller = Controller()
+            artifact_port = opening.result()
             storage = open_storage(setup, sessions, self._store, self._election)
-            runtime = self._create_runtime(controller, storage, artifact_port.artifacts)
+            self._admin = AdminInterface(setup, lambda: runtime.model, storage.history)
+            runtime: Runtime[Model, Record] = self._create_runtime(
+                controller, storage, artifact_port.artifacts
+            )
             on_error.pop_all()
         resources.callback(runtime.close)
 
@@ -140,7 +150,6 @@ class Scheduler(Daemon):
                 store, storage.endings, settings, lambda event: runtime.post(event)
             )
         self._storage = evolve(storage, store=store)
-        self._admin = AdminInterface(self._setup, lambda: runtime.model, storage.history)
         runtime: Runtime[Model, Record] = Runtime(
             step=controller.step,
             model=controller.start(settings, time.monotonic()),
