@@ -102,13 +102,15 @@ class ClientWatch:
 
     def undisturbed(self, leader: EtcdProcess, *parties: str) -> bool:
         """Return whether no fault slows down the voters, the scheduler and these `parties`."""
-        world, quorum = self._world, self.voters(leader)
-        hosts = {world.scheduler.host.name, *parties, *(one.host.name for one in quorum)}
-        if world.network.fate is not None or any(map(hosts.issuperset, world.network.impaired())):
-            return False
-        disks = (one.host.disk for one in quorum)
-        slow = any(disk.slowness > 1.0 or disk.stalled_until > world.clock.now for disk in disks)
-        return not slow and all(one.ready for one in quorum)
+        quorum = self.voters(leader)
+        fast = all(member.ready and not member.host.disk.impaired for member in quorum)
+        return fast and self.links_work(quorum, *parties)
+
+    def links_work(self, members: list[EtcdProcess], *parties: str) -> bool:
+        """Return whether no fault disturbs a link between members, scheduler and `parties`."""
+        network = self._world.network
+        hosts = {self._world.scheduler.host.name, *parties, *(m.host.name for m in members)}
+        return network.fate is None and not any(map(hosts.issuperset, network.impaired()))
 
 
 def _knows_members(model: Model) -> bool:

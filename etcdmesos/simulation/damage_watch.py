@@ -126,8 +126,7 @@ class DamageWatch:
         if not voters or network.fate is not None or network.impaired():
             return False
         whole = len(voters) == len(self._members.voters(voters[0].cluster_id))
-        disks = (one.host.disk for one in voters)
-        slow = any(disk.slowness > 1.0 or disk.stalled_until > world.clock.now for disk in disks)
+        slow = any(voter.host.disk.impaired for voter in voters)
         paused = (
             any(one.paused for one in voters) or not world.observer.copies.reach.scheduler_can_act()
         )

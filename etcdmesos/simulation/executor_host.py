@@ -85,7 +85,7 @@ class _SandboxStore:
 
     def save(self, record: ExecutorRecord, done: Callable[[StoreError | None], None], /) -> None:
         seconds = self._disk.fsync_seconds() + self._disk.fsync_seconds()
-        self._disk.clock.call_after(seconds, self._saved, record, done)
+        self._disk.sync(seconds, self._saved, record, done)
 
     def _saved(self, record: ExecutorRecord, done: Callable[[StoreError | None], None]) -> None:
         if self._etcd.out_of_space(self._host) and self._disk.read(self._path) is None:

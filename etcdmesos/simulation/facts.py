@@ -51,12 +51,16 @@ __all__ = [
     "RecordReplaced",
     "Released",
     "ReopenForced",
+    "RepairBegun",
     "SandboxCollected",
     "SchedulerStarted",
     "SegmentArrived",
     "SegmentsRemoved",
+    "ServingReported",
     "Settled",
+    "SlownessBlamed",
     "Stepped",
+    "StopPlanned",
     "Stored",
     "Uninstalled",
     "UpdateSent",
@@ -567,6 +571,44 @@ class ProxyAwaited(Fact):
     """How long that has been so without a write to this cluster through the proxy."""
     why: str = ""
     """The proxy's own explanation, for the message."""
+
+
+@frozen(kw_only=True)
+class ServingReported(Fact):
+    """The scheduler counts a member as serving that lacks committed entries."""
+
+    member: str
+    stuck_for: float
+    """The member has applied nothing for this many seconds while the scheduler could see that."""
+
+
+@frozen(kw_only=True)
+class StopPlanned(Fact):
+    """The scheduler takes a working voter out of service, to restart or defragment it."""
+
+    member: str
+    others_stuck_for: Mapping[str, float]
+    """This is `ServingReported.stuck_for` of each other voter that lacks committed entries."""
+
+
+@frozen(kw_only=True)
+class SlownessBlamed(Fact):
+    """The scheduler replaces a member, or takes the leadership from it, because it is slow."""
+
+    member: str
+    fast_for: float
+    """No fault has slowed down the member's disk or process for this many seconds."""
+
+
+@frozen(kw_only=True)
+class RepairBegun(Fact):
+    """The scheduler begins a reseed, or replaces a voter, without an operator's request."""
+
+    repair: str
+    slow_disks: bool
+    """The disks of all voters are slow."""
+    intact_for: float
+    """For this many seconds, all voters have had the same disk speed and no other fault."""
 
 
 @frozen(kw_only=True)

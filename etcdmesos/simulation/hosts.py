@@ -23,6 +23,11 @@ __all__ = ["Disk", "Host", "Hosts", "OnDisk", "Process", "Supervised"]
 
 FSYNC = (0.0005, 0.003)
 """Seconds of one fsync on a good disk: between these, drawn evenly."""
+RECOVERS_WITHIN = 0.25
+"""A delayed fsync ends at most this many seconds after its disk has recovered."""
+STARVED_PERIOD = 0.5
+STARVED_SLICE = 0.05
+"""A starved process runs for this many seconds at the start of each period."""
 
 
 class OnDisk(Protocol):
@@ -54,6 +59,8 @@ class Disk:
     """Every fsync takes this many times as long."""
     stalled_until: float = 0.0
     """No fsync ends before this moment."""
+    delay: float = 0.0
+    """`sync` takes this many seconds more.  The delay is infinite while the disk hangs."""
     full: bool = False
     """There is room for no further snapshot or copy."""
     on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
@@ -135,6 +142,23 @@ class Disk:
         drawn = (least + (most - least) * self.random.random()) * self.slowness
         return max(0.0, self.stalled_until - self.clock.now) + drawn
 
+    @property
+    def impaired(self) -> bool:
+        """Return whether any fault slows the disk down."""
+        return self.slowness > 1.0 or self.delay > 0.0 or self.stalled_until > self.clock.now
+
+    def sync(self, seconds: float, done: Callable[..., object], *arguments: Any) -> None:
+        """Call `done` after `seconds` plus the disk's delay, which may change meanwhile."""
+        due = self.clock.now + seconds
+
+        def check() -> None:
+            if self.clock.now >= due + self.delay:
+                done(*arguments)
+            else:
+                self.clock.call_at(min(due + self.delay, self.clock.now + RECOVERS_WITHIN), check)
+
+        self.clock.call_at(due, check)
+
 
 @define(eq=False)
 class Host:
@@ -148,6 +172,19 @@ class Host:
     """What was started here and has not ended; in order of start."""
     address: str = Factory(lambda self: self.name, takes_self=True)
     """An etcd on this machine can listen only at this address."""
+    starved: bool = False
+    """etcd and the scheduler's probes get only a tenth of the CPU time here."""
+
+    def next_run(self, time: float) -> float:
+        """Return the first moment from `time` on at which a process here gets the CPU."""
+        if not self.starved or time % STARVED_PERIOD < STARVED_SLICE:
+            return time
+        return (time // STARVED_PERIOD + 1) * STARVED_PERIOD
+
+    def cpu_wait(self) -> float:
+        """Return how many seconds a process here has to wait for the CPU now."""
+        now = self.network.clock.now
+        return self.next_run(now) - now
 
     def power_off(self) -> None:
         """Everything that runs here ends at once; the disk keeps what was made durable."""

@@ -222,6 +222,10 @@ class Invariant(enum.Enum):
         experience, within the delay of the probes."""
     PROXY = """A proxy never serves any cluster but its own. Once faults stop, it serves
         whenever its cluster does."""
+    STUCK = """A member that applies no writes does not count as serving, and no other voter is
+        stopped for planned work meanwhile."""
+    SLOW = """Only a member that really is slow is replaced, or loses the leadership, for slowness.
+        Slow disks on all members cause no replacement and no reseed."""
 
     def __init__(self, *parts: str) -> None:
         *label, quote = parts

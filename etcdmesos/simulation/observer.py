@@ -34,6 +34,7 @@ from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.log import Entry, Kind
 from etcdmesos.simulation.etcd.members import cluster_id, hexadecimal, initial_members
 from etcdmesos.simulation.executor_host import find_data
+from etcdmesos.simulation.gray_watch import GrayWatch
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.invariants import Invariant, Violation
 from etcdmesos.simulation.log_watch import LogWatch
@@ -92,6 +93,7 @@ class Observer:
         self.damage = DamageWatch(world, self._members)
         self.log = LogWatch(world)
         self.clients = ClientWatch(world)
+        self.gray = GrayWatch(world)
         self._newest = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}

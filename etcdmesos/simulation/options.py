@@ -99,6 +99,8 @@ class Options(Course):
     """Placement constraints, as the scheduler's flag takes them."""
     etcd_version: str = "3.5.30"
     probe_interval: float = 2.0
+    probe_jitter: float = 0.0
+    """Probe intervals vary by this share."""
     bootstrap_limit: float = 180.0
     """The controller's patience with a launch, as its settings have it."""
     elected: bool = True
@@ -201,6 +203,7 @@ class Options(Course):
             elected=self.elected,
             standby_look=max(STANDBY_LOOK, 4 * self.probe_interval),
             probe_interval=self.probe_interval,
+            probe_jitter=self.probe_jitter,
             probe_interval_settling=PROBE_INTERVAL_SETTLING,
             membership_interval=max(10.0, self.probe_interval),
             bootstrap_limit=self.bootstrap_limit,

@@ -38,8 +38,10 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, MemberHealth, MemberList
 from etcdmesos.simulation.etcd import EtcdClient
+from etcdmesos.simulation.etcd.server import REQUEST_SECONDS, Server
 from etcdmesos.simulation.etcd.world import Alarm
 from etcdmesos.simulation.hashing import Hashing
+from etcdmesos.simulation.network import address_of
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
@@ -50,6 +52,8 @@ RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
 DEFRAGMENTS_FOR = 2.0
 """Seconds."""
+RESPONSE_SECONDS = 0.001
+"""A process that has the CPU answers a timed request in this time."""
 CHANGE_TIMEOUT = 5.0
 """Seconds, as the real adapter's for the list and for changes."""
 
@@ -62,6 +66,8 @@ class EtcdPort:
     _post: Post[Event]
     _user: bool = False
     """Whether the scheduler knows a user."""
+    _cpu_wait: Callable[[], float] = lambda: 0.0
+    """Returns how long the scheduler has to wait for the CPU now."""
     _patient: EtcdClient = field(init=False)
     carries_out: tuple[type, ...] = (
         ProbeMember,
@@ -86,12 +92,10 @@ class EtcdPort:
     def submit(self, command: Command, /) -> None:
         """Begin the call; its answer or its outcome comes as one event."""
         if isinstance(command, ProbeMember):
-            self._client.status(
-                command.client_url,
-                self._told(command, lambda h: MemberProbed(member=command.member, health=h)),
-            )
+            self._probe(command)
         elif isinstance(command, ProbeProgress):
-            self._client.prove_progress(
+            timeout = REQUEST_SECONDS if command.patient else self._client.timeout
+            evolve(self._client, timeout=timeout).prove_progress(
                 command.client_url,
                 self._told(command, self._progressed(command)),
             )
@@ -110,6 +114,28 @@ class EtcdPort:
 
     def close(self) -> None:
         """Nothing to give up: whoever posts to an ended process posts to nobody."""
+
+    def _probe(self, command: ProbeMember) -> None:
+        """Ask for the member's status.  The measurements need no further messages here."""
+        network = self._client.network
+        server = network.listener(*address_of(command.client_url))
+        process = server.process if isinstance(server, Server) else None
+        delay = RESPONSE_SECONDS + (process.host.cpu_wait() if process is not None else 0.0)
+
+        def probed(own_wait: float, health: MemberHealth) -> Event:
+            fsyncs = process.writer.fsyncs if process is not None and command.with_fsyncs else None
+            measured = delay + own_wait if command.timed else None
+            return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=measured)
+
+        def answered(answer: Any) -> None:
+            own_wait = self._cpu_wait()
+            post = self._told(command, partial(probed, own_wait))
+            if own_wait:
+                network.clock.call_after(own_wait, post, answer)
+            else:
+                post(answer)
+
+        self._client.status(command.client_url, answered)
 
     def _list(self, command: ListMembers) -> None:
         """As the real adapter: a linearizable read first, since 3.4 lists what it has applied."""

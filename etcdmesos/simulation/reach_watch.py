@@ -99,7 +99,7 @@ class ReachWatch:
             if host in schedulers:
                 continue
             self._absences[host.name].note(now, absent=not self._reachable(host), watched=watched)
-            stalled = host in frozen or host.disk.stalled_until > now or host.disk.slowness > 1.0
+            stalled = host in frozen or host.disk.impaired
             self._frozen[host.name].note(now, absent=stalled, watched=watched)
         if world.storage is not None:
             self._absences[BACKUPS].note(now, absent=not self._target_works(), watched=watched)
@@ -149,7 +149,7 @@ class ReachWatch:
             return world.network.connected(host.name, world.scheduler.host.name)
         if disk.daemon is None or disk.daemon.paused or world.network.is_cut(host.name, MASTER[0]):
             return False
-        if host.disk.stalled_until > world.clock.now:
+        if host.disk.stalled_until > world.clock.now or host.disk.delay == math.inf:
             return False
         if self._absences[host.name].lasts and not self._registered(disk.agent_id):
             return False

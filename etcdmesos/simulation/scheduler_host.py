@@ -175,7 +175,7 @@ class SchedulerHost(Supervised[Model, Record]):
         )
         core.on_error = self._failed
         etcd = world.cores.etcd_client(world.network, self.host.name)
-        core.attach(EtcdPort(etcd, core.post, world.options.etcd_user))
+        core.attach(EtcdPort(etcd, core.post, world.options.etcd_user, self.host.cpu_wait))
         core.attach(_Answers())
         core.attach(AuthorityPort(world.clock, core.post))
         if world.storage is not None:
@@ -227,6 +227,7 @@ class SchedulerHost(Supervised[Model, Record]):
         stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
         world.observer.copies.stepped(stepped)
         world.see(stepped)
+        world.observer.gray.stepped(stepped)
         return step
 
     def _released(self, command: Command) -> None:

@@ -90,6 +90,10 @@ PROXIED = 0.2
 SHORT_PAUSE = 15.0
 """A short world has at most so many seconds between faults.  A proxy checks each member every
 second, which would make the other worlds expensive."""
+GRAY = 0.2
+"""This share of the short worlds has gray failures.  The other worlds probe too seldom."""
+PROBE_JITTER = 0.25
+"""The real scheduler's value.  Without it, every probe may hit a starved member's time slice."""
 
 
 def draw(
@@ -182,6 +186,7 @@ def draw(
     if backing_up:
         options = _with_change_log(options, groups["change_log"])
     options = _with_proxy(options, groups["proxy"])
+    options = _with_gray_failures(options, groups["gray"])
     return _with_disasters(options, disasters) if disasters else options
 
 
@@ -224,6 +229,21 @@ def _with_proxy(options: Options, names: list[str]) -> Options:
         proxy=True,
         proxy_has_admin_urls=random.random() < 0.5,
         proxy_firewalled=random.random() < 0.25,
+        faults={**options.faults, **dict.fromkeys(names, weight)},
+    )
+
+
+def _with_gray_failures(options: Options, names: list[str]) -> Options:
+    """Add gray failures to some worlds, and leave the scheduler time to act on them."""
+    random = Random(f"gray {options.seed}")  # noqa: S311 (nothing secret)
+    if not names or options.fault_pause > SHORT_PAUSE or random.random() >= GRAY:
+        return options
+    weight = random.choice((1.0, OFTEN)) * max(1.0, sum(options.faults.values())) / len(names)
+    return evolve(
+        options,
+        probe_interval=max(2.0, options.probe_interval),
+        probe_jitter=PROBE_JITTER,
+        fault_pause=random.choice((15.0, 30.0, 60.0)),
         faults={**options.faults, **dict.fromkeys(names, weight)},
     )
 

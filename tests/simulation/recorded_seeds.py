@@ -10,13 +10,14 @@ from etcdmesos.simulation.swarm import draw
 
 
 def without_comparisons(seed: int) -> Options:
-    """Comparisons, the change log, disasters and a proxy shift the timing of a whole world, so that
-    it would not show what its seed was recorded for."""
-    later = ("damage", "change_log", "disasters", "proxy")
+    """Comparisons, the change log, disasters, a proxy and gray failures shift the timing of a whole
+    world, so that it would not show what its seed was recorded for."""
+    later = ("damage", "change_log", "disasters", "proxy", "gray")
     faults = [name for name, kind in registered().items() if kind.group not in later]
     return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)
 
 
 def without_proxy(seed: int) -> Options:
-    """Return the world of a seed that was recorded with all other features."""
-    return draw(seed, [name for name, kind in registered().items() if kind.group != "proxy"])
+    """Return the world of a seed that was recorded before proxies and gray failures existed."""
+    later = ("proxy", "gray")
+    return draw(seed, [name for name, kind in registered().items() if kind.group not in later])

@@ -23,6 +23,7 @@ from etcdmesos.simulation.world import World
 from tests.simulation import (
     corruption_moments,
     data_losses,
+    gray_moments,
     log_moments,
     plain_moments,
     proxy_moments,
@@ -240,6 +241,10 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "checks_only_the_cluster_name": proxy_moments.schedulers_swap_addresses,
     "believes_a_scheduler_without_a_record": proxy_moments.a_proxy_starts_without_a_record,
     "follows_only_the_scheduler": proxy_moments.the_cluster_is_replaced_behind_a_firewall,
+    "an_answer_is_service": gray_moments.a_followers_disk_hangs,
+    "restarts_beside_a_stuck_member": gray_moments.a_followers_disk_hangs,
+    "blames_the_leader_for_a_slow_scheduler": gray_moments.the_scheduler_is_starved,
+    "replaces_every_slow_disk": gray_moments.all_disks_are_slow,
     "acts_after_suspension": plain_moments.a_member_dies_while_zookeeper_is_away,
     "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
     "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from attrs import define, evolve, field, frozen
 
+from etcdmesos.etcd.members import Fsyncs
 from etcdmesos.simulation.etcd.log import CONFIGURATION_KINDS, Entry, Kind, RaftLog
 from etcdmesos.simulation.etcd.members import Member, cluster_id, initial_members
 from etcdmesos.simulation.etcd.options import Version
@@ -282,6 +283,9 @@ class Writer:
         self._process = process
         self._waiting: list[Callable[[], None]] = []
         self._under_way: _Write | None = None
+        self._began = 0.0
+        self.fsyncs = Fsyncs(count=0, seconds=0.0)
+        """The totals of the completed fsyncs, as in etcd's metrics."""
 
     def save(self, then: Callable[[], None]) -> None:
         """Make log and hard state durable as they are now, then call."""
@@ -293,10 +297,12 @@ class Writer:
         process = self._process
         waiting, self._waiting = self._waiting, []
         self._under_way = self._write()
-        seconds = process.host.disk.fsync_seconds()
-        if seconds > process.options.timing.election / 2 and not process.silent:
+        self._began = process.clock.now
+        disk = process.host.disk
+        seconds = disk.fsync_seconds()
+        if seconds + disk.delay > process.options.timing.election / 2 and not process.silent:
             process.be_silent(True)
-        process.clock.call_after(seconds, self._end, self._under_way, waiting)
+        disk.sync(seconds, self._end, self._under_way, waiting)
 
     def _write(self) -> _Write:
         raft = self._process.raft
@@ -315,6 +321,8 @@ class Writer:
 
     def _saved(self, waiting: list[Callable[[], None]]) -> None:
         self._under_way = None
+        seconds = self._process.clock.now - self._began
+        self.fsyncs = Fsyncs(count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds)
         if self._process.silent:
             self._process.be_silent(False)
         for then in waiting:

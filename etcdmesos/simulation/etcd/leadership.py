@@ -250,10 +250,7 @@ class Leadership:
 
     def _has_quorum(self) -> bool:
         raft = self._raft
-        heard = 0
-        for one in raft.state.voters:
-            peer = raft if one == raft.id else self._around.peer(one)
-            heard += peer is raft or (peer is not None and not peer.around.silent)
+        heard = sum(voter == raft.id or self._around.hears(voter) for voter in raft.state.voters)
         return heard >= quorum(len(raft.state.voters))
 
     def _check_quorum(self) -> None:

@@ -72,6 +72,7 @@ class EtcdProcess:
         self.ready = False
         """It has published itself through raft and answers clients."""
         self.silent = False
+        """A slow fsync keeps the process from sending anything to its peers."""
         self.log: list[str] = []
         """What it logs that anybody might look for."""
         self.directory: DataDirectory | None = None
@@ -242,7 +243,8 @@ class EtcdProcess:
 
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call later, unless the process ends; one that is paused calls when it goes on."""
-        return self.clock.call_at(self.clock.now + delay, self.do, function, arguments)
+        due = self.host.next_run(self.clock.now + delay)
+        return self.clock.call_at(due, self.do, function, arguments)
 
     def do(self, function: Callable[..., object], arguments: Any) -> None:
         """Call now, or when the process goes on; not at all once it has ended."""
@@ -250,6 +252,8 @@ class EtcdProcess:
             return
         if self.paused:
             self._inbox.append((function, arguments))
+        elif self.host.cpu_wait():
+            self.after(0.0, function, *arguments)
         else:
             function(*arguments)
 
@@ -291,6 +295,14 @@ class EtcdProcess:
         """The raft of a peer to which the link stands."""
         link = self.links.link(one)
         return link.process.raft if link is not None else None
+
+    def hears(self, peer: int) -> bool:
+        """Return whether the peer's heartbeats, or its answers to them, arrive in time."""
+        link = self.links.link(peer)
+        if link is None:
+            return False
+        # Raft's ticks stop during an fsync, so a member whose own disk is as slow misses nothing.
+        return not link.process.silent or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
 
     def link_epoch(self, one: int) -> int:
         link = self.links.link(one)

@@ -98,7 +98,7 @@ class Raft:
             leader is not None
             and leader.role is Role.LEADER
             and leader.term == self.term
-            and not leader.around.silent
+            and self.around.hears(self.leader)
         )
 
     def _start_clock(self) -> None:

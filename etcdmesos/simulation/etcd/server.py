@@ -28,6 +28,8 @@ __all__ = ["REQUEST_SECONDS", "Request", "Server"]
 
 REQUEST_SECONDS = 7.0
 """etcd's own time-out of a request: 5 s and two election time-outs."""
+_STATUS_SECONDS = 1.5
+"""A probe waits this long for Status, and then reads the pages that need no database."""
 _SNAPSHOT_BYTES_PER_SECOND = 200e6
 _TOLD_TO_ALL = ("told_health", "told_list", "healthy")
 _TOLD_TO_PEERS = ("told_health", "told_list")
@@ -75,6 +77,8 @@ class Server:
         self._reads: dict[int, Callable[[Any], None]] = {}
         self._behind: list[tuple[int, Callable[[Any], None]]] = []
         self._leader = 0
+        self._committing = False
+        """The database waits for a slow disk, which blocks Status."""
         self._peer_port = _PeerPort()
         self._calls: dict[str, Callable[..., None]] = {
             "status": self._status,
@@ -214,6 +218,10 @@ class Server:
 
     def applied(self, entry: Entry, result: Any) -> None:
         """An entry was applied: answer whoever waits for it."""
+        disk = self._process.host.disk
+        if entry.kind is Kind.PUT and disk.delay >= _STATUS_SECONDS and not self._committing:
+            self._committing = True
+            disk.sync(0.0, setattr, self, "_committing", False)
         if entry.request:
             waiter = self._waiters.pop(entry.request, None)
             if waiter is not None:
@@ -268,7 +276,21 @@ class Server:
     # Calls
 
     def _status(self, exchange: Exchange) -> None:
-        self.answer(exchange, self._health())
+        if self._committing:
+            self._process.after(_STATUS_SECONDS, self._late_status, exchange)
+        else:
+            self.answer(exchange, self._health())
+
+    def _late_status(self, exchange: Exchange) -> None:
+        health = self._health()
+        if self._committing:
+            health = evolve(health, alarms=(), errors=(), database_blocked=True)
+        self.answer(exchange, health)
+
+    @property
+    def process(self) -> EtcdProcess:
+        """Return the process that listens here."""
+        return self._process
 
     def _told_health(self, exchange: Exchange) -> None:
         self.answer(exchange, evolve(self._health(), alarms=(), errors=()))

@@ -46,8 +46,6 @@ class Surroundings(Protocol):
 
     clock: Clock
     random: Random
-    silent: bool
-    """A stalled disk keeps the process from sending anything to its peers."""
 
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
         """Call later, unless the process ends; one that is paused calls when it goes on."""
@@ -59,6 +57,10 @@ class Surroundings(Protocol):
 
     def peer(self, one: int) -> Raft | None:
         """The raft of a peer to which the link stands."""
+        ...
+
+    def hears(self, peer: int) -> bool:
+        """Return whether the peer's heartbeats, or its answers to them, arrive in time."""
         ...
 
     def link_epoch(self, one: int) -> int:

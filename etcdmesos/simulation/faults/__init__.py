@@ -10,6 +10,7 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     corruption,
     disks,
     etcds,
+    gray,
     machines,
     majorities,
     masters,

@@ -8,6 +8,7 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     change_log,
     corruption,
     data,
+    gray,
     headline,
     links,
     members,

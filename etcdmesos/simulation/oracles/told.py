@@ -38,6 +38,8 @@ RECONFIGURES = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 Reconfigures = c.AddLearner | c.PromoteLearner | c.RemoveMember
 FRESH_INTERVALS = 3
 """Probe intervals for which a member's word counts."""
+STUCK_SECONDS = 5.0
+"""A member that is behind and applies nothing for this long does not serve."""
 CORRUPT = "CORRUPT"
 STARTED = (TaskState.STARTING, TaskState.RUNNING)
 
@@ -112,7 +114,9 @@ class Told:
     seen: dict[str, Seen] = field(factory=dict)
     """The last successful probe of each member."""
     together: dict[str, float] = field(factory=dict)
-    """When a member was last seen as one of a quorum under one leader."""
+    """When a member was last seen as one of a quorum under one leader, and was not stuck."""
+    stalled_since: dict[str, float] = field(factory=dict)
+    """Since when each member's answers have shown a blocked database, or a lag without progress."""
     progress_at: float | None = None
     progress_of: str = ""
     """Through which member."""
@@ -206,6 +210,7 @@ def _stopped(record: Record, tasks: set[str]) -> set[str]:
 
 
 def _probed(told: Told, event: e.MemberProbed, before: Model, settings: Settings) -> None:
+    _track_stall(told, event.member, event.health)
     told.seen[event.member] = told.words[event.member] = Seen(told.now, event.health)
     told.refuse.discard(event.member)
     member = before.record.member(event.member)
@@ -219,6 +224,18 @@ def _probed(told: Told, event: e.MemberProbed, before: Model, settings: Settings
         told.signs_until = told.now
     if event.health.serving_voter:
         _see_together(told, event.health, before.record, settings)
+
+
+def _track_stall(told: Told, name: str, health: MemberHealth) -> None:
+    """Update `stalled_since` with a member's new answer."""
+    answers = (health, *(seen.health for seen in told.seen.values()))
+    committed = max(a.commit_index for a in answers if a.cluster_id == health.cluster_id)
+    advanced = name not in told.seen or told.seen[name].health.applied_index != health.applied_index
+    behind = health.applied_index < committed
+    if not health.database_blocked and (advanced or not behind):
+        told.stalled_since.pop(name, None)
+    if health.database_blocked or behind:
+        told.stalled_since.setdefault(name, told.now)
 
 
 def names_a_leader(word: MemberHealth) -> bool:
@@ -317,7 +334,10 @@ def _see_together(told: Told, word: MemberHealth, record: Record, settings: Sett
         == (word.cluster_id, word.leader, word.term)
     ]
     if has_quorum(len(group), len(voters)):
-        told.together.update((name, told.seen[name].at) for name in group)
+        for name in group:
+            seen_at = told.seen[name].at
+            if seen_at - told.stalled_since.get(name, seen_at) < STUCK_SECONDS:
+                told.together[name] = seen_at
 
 
 def _said(told: Told, event: e.ExecutorSaid) -> None:

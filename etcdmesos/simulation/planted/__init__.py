@@ -9,6 +9,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     change_log,
     corruption,
     executors,
+    gray,
     intents,
     losses,
     places,

@@ -96,7 +96,7 @@ class SimulatedSources:
             return Condition.NO_LEADER
         if hexadecimal(member.member_id) != endpoint.member_id:
             return Condition.DOWN
-        if self._committing_leader(member) is None:
+        if self._committing_leader(member) is None or member.host.disk.delay > MEMBER_TIMEOUT:
             self.elapsed += MEMBER_TIMEOUT
             return Condition.DEGRADED
         return Condition.SERVING

@@ -21,6 +21,7 @@ from tests.simulation.oracles import (
     change_logs,
     copies,
     corruptions,
+    gray_failures,
     leaderships,
     make,
     on_volumes,
@@ -393,6 +394,7 @@ _ROOMS = (
     operations,
     outsiders,
     proxies,
+    gray_failures,
 )
 _MORE = {name: case for room in _ROOMS for name, case in room.CASES.items()}
 CASES |= {

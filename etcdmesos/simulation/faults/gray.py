@@ -1,0 +1,113 @@
+"""In a gray failure, a member answers but is slow or applies nothing.
+
+Two faults here only look like gray failures: the scheduler must not act on them.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault, chosen
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.hosts import Host
+    from etcdmesos.simulation.world import World
+
+EXTRA_SECONDS = (10.0, 45.0, 90.0, 150.0, 420.0)
+"""A fault here lasts longer by one of these, because the scheduler waits minutes to replace."""
+ONE_DISK_DELAYS = (0.3, 1.5)
+ALL_DISKS_DELAYS = (1.5, 5.0, 20.0)
+DISTANCE_SECONDS = 0.15
+"""A message to or from a distant member takes this much longer."""
+
+
+@frozen(kw_only=True)
+class DiskHangs(Fault):
+    """No fsync ends on one member's machine.  Its etcd still answers and names the leader."""
+
+    group = "gray"
+
+    def available(self, world: World) -> bool:
+        return bool(_hosts(world))
+
+    def inject(self, world: World) -> None:
+        delay_disks(world, [chosen(_hosts(world), self.pick)], math.inf, _duration(self))
+
+
+@frozen(kw_only=True)
+class DiskStaysSlow(DiskHangs):
+    """Every fsync on one member's machine takes 0.3 s or 1.5 s."""
+
+    def inject(self, world: World) -> None:
+        delay = chosen(ONE_DISK_DELAYS, self.pick)
+        delay_disks(world, [chosen(_hosts(world), self.pick // 2)], delay, _duration(self))
+
+
+@frozen(kw_only=True)
+class AllDisksSlow(DiskHangs):
+    """Every fsync on the machines of all members takes 1.5 s, 5 s or 20 s."""
+
+    def inject(self, world: World) -> None:
+        delay_disks(world, _hosts(world), chosen(ALL_DISKS_DELAYS, self.pick), _duration(self))
+
+
+@frozen(kw_only=True)
+class MemberStarved(DiskHangs):
+    """On the machine of a leader or follower, etcd runs for only 50 of every 500 ms."""
+
+    def inject(self, world: World) -> None:
+        starve(world, chosen(_hosts(world), self.pick), _duration(self))
+
+
+@frozen(kw_only=True)
+class SchedulerStarved(DiskHangs):
+    """The scheduler reads the answers to its probes up to 450 ms late."""
+
+    def inject(self, world: World) -> None:
+        starve(world, world.scheduler.host, _duration(self))
+
+
+@frozen(kw_only=True)
+class MemberDistant(DiskHangs):
+    """One member's machine is 150 ms away from all other machines."""
+
+    def inject(self, world: World) -> None:
+        host = chosen(_hosts(world), self.pick)
+
+        def set_distance(seconds: float) -> None:
+            for party in world.network.parties:
+                if party != host.name:
+                    world.network.slow(host.name, party, seconds)
+
+        set_distance(DISTANCE_SECONDS)
+        world.undo_after(_duration(self), lambda: set_distance(0.0))
+
+
+def delay_disks(world: World, hosts: list[Host], delay: float, seconds: float) -> None:
+    """Add `delay` to every fsync on these machines for the next `seconds`."""
+
+    def set_delay(value: float) -> None:
+        for host in hosts:
+            host.disk.delay = value
+        world.etcd.review()
+
+    set_delay(delay)
+    world.undo_after(seconds, lambda: set_delay(0.0))
+
+
+def starve(world: World, host: Host, seconds: float) -> None:
+    """Leave the machine a tenth of its CPU time for the next `seconds`."""
+    host.starved = True
+    world.undo_after(seconds, lambda: setattr(host, "starved", False))
+
+
+def _hosts(world: World) -> list[Host]:
+    """Return the machines on which etcd answers clients."""
+    return list(dict.fromkeys(process.host for process in world.etcd.processes if process.ready))
+
+
+def _duration(fault: Fault) -> float:
+    return fault.seconds + chosen(EXTRA_SECONDS, fault.pick // 16)

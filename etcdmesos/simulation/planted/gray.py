@@ -1,0 +1,58 @@
+"""These planted bugs misjudge members that are stuck or slow, or only seem so."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from attrs import evolve
+
+from etcdmesos.cluster.health import measurements
+from etcdmesos.cluster.queries import performance
+from etcdmesos.cluster.queries.performance import Performance, compare_members
+from etcdmesos.cluster.safety import budget
+from etcdmesos.cluster.state.model import Context, MemberView
+from etcdmesos.cluster.state.record import BY_SLOWNESS
+from etcdmesos.cluster.state.slowness import LATE_SECONDS
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted.registry import planted, replacing, scheduler_with
+
+
+@planted("a_stuck_member_does_not_serve")
+def an_answer_is_service() -> Cores:
+    """A member counts as serving if it answers and names the leader, whatever it applies."""
+    return replacing(scheduler_with(), measurements, _stalled_since=lambda *_: None)
+
+
+@planted("no_planned_stop_beside_a_stuck_member")
+def restarts_beside_a_stuck_member() -> Cores:
+    """A planned restart does not wait for a member whose disk hangs."""
+    return replacing(scheduler_with(), budget, disruption_blocker=lambda *_: None)
+
+
+@planted("only_slow_members_are_blamed")
+def blames_the_leader_for_a_slow_scheduler() -> Cores:
+    """The leader's response time is compared with a fixed limit, and not with its peers."""
+
+    def leads_slowly(view: MemberView) -> bool:
+        leads = view.latest is not None and view.latest.leader == view.latest.member_id
+        return leads and max(view.responses.delays, default=0.0) >= LATE_SECONDS
+
+    def compare(views: Mapping[str, MemberView], *arguments: Any) -> Performance:
+        slow = tuple(name for name, view in views.items() if leads_slowly(view))
+        return evolve(compare_members(views, *arguments), slow=slow)
+
+    return replacing(scheduler_with(), performance, compare_members=compare)
+
+
+@planted("slow_disks_cause_no_repair")
+def replaces_every_slow_disk() -> Cores:
+    """A member with a slow disk is replaced, although the disks of its peers are just as slow."""
+
+    def plan(context: Context) -> Context:
+        for member in context.model.record.members:
+            if context.model.member_view(member.name).disk.slow and not member.leaving:
+                context = context.update_member(evolve(member, leaving=BY_SLOWNESS))
+        return context
+
+    return scheduler_with(actions={"plan_slow_members": plan})
