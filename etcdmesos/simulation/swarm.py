@@ -235,7 +235,7 @@ def _with_proxy(options: Options, names: list[str]) -> Options:
 
 def _with_gray_failures(options: Options, names: list[str]) -> Options:
     """Add gray failures to some worlds, and leave the scheduler time to act on them."""
-    random = Random(f"gray {options.seed}")  # noqa: S311 (nothing secret)
+    random = Random(f"gray faults {options.seed}")  # noqa: S311 (nothing secret)
     if not names or options.fault_pause > SHORT_PAUSE or random.random() >= GRAY:
         return options
     weight = random.choice((1.0, OFTEN)) * max(1.0, sum(options.faults.values())) / len(names)

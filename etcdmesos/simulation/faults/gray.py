@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 EXTRA_SECONDS = (10.0, 45.0, 90.0, 150.0, 420.0)
 """A fault here lasts longer by one of these, because the scheduler waits minutes to replace."""
+PLANNED_WORK_AFTER_SECONDS = 25.0
 ONE_DISK_DELAYS = (0.3, 1.5)
 ALL_DISKS_DELAYS = (1.5, 5.0, 20.0)
 DISTANCE_SECONDS = 0.15
@@ -35,6 +36,23 @@ class DiskHangs(Fault):
 
     def inject(self, world: World) -> None:
         delay_disks(world, [chosen(_hosts(world), self.pick)], math.inf, _duration(self))
+
+
+@frozen(kw_only=True)
+class DiskHangsBeforePlannedWork(DiskHangs):
+    """One disk hangs, and 25 s later the operator asks for a restart or a defragmentation."""
+
+    def inject(self, world: World) -> None:
+        def request() -> None:
+            if world.healed:
+                return
+            if self.pick % 2:
+                world.operator.restart(self.pick // 2)
+            else:
+                world.operator.defragment()
+
+        super().inject(world)
+        world.clock.call_after(PLANNED_WORK_AFTER_SECONDS, request)
 
 
 @frozen(kw_only=True)
