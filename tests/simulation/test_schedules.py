@@ -99,7 +99,7 @@ REGRESSIONS = {
 """Seeds that once found a bug, and which."""
 
 
-ASK_ALL = (152, 64, 49, 53, 46, 35, 14, 25)
+ASK_ALL = (152, 49, 53, 46, 35, 25, 57, 13)
 """Seeds that ask every oracle, tried first.  152 has two clusters that serve at once, a rarity."""
 SEEDS_MOST = 300
 
