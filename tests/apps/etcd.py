@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from tests import waiting
+from tests.chaos import network
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.stand import until
 
@@ -49,10 +50,10 @@ class Etcd(Cluster):
     def cut_off(self, member):
         """The member cannot reach its peers.  Proxies, Mesos and the scheduler still reach it."""
         host = self._host(member)
-        host.cut(self._other_addresses(host), hears=False, speaks=False)
+        network.cut(host.address, self._other_addresses(host))
         self._wait_until_down(member)
         yield
-        host.mend()
+        network.mend(host.address)
         # After a short cut, the member still names its leader before its peers have reconnected.
         gateway = Gateway(self.urls[member], tls_identity=self.identity)
         waiting.until(gateway.list_members, f"{member} has caught up", 0.5, (GatewayError,))
@@ -60,7 +61,7 @@ class Etcd(Cluster):
     def vanish(self, member):
         """Its machine stops without closing any connection."""
         host, ours = self._host(member), self.machines.master.partition(":")[0]
-        host.cut([ours, *self._other_addresses(host)], hears=False, speaks=False)
+        network.cut(host.address, [ours, *self._other_addresses(host)])
         self.machines.switch_off([host])
         self._wait_until_down(member)
 

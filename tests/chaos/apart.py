@@ -19,8 +19,8 @@ _NEW = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kil
 _TRIAL = "ip link add trial type bridge && mount -t tmpfs trial /run && nft list ruleset"
 
 
-def _unshare() -> tuple[str, ...]:
-    """Who is not root becomes it in there, if the kernel lets him."""
+def unshare() -> tuple[str, ...]:
+    """Return the prefix that runs a command in new namespaces, where any user becomes root."""
     return _NEW if os.geteuid() == 0 else (*_NEW, "--map-root-user")
 
 
@@ -30,7 +30,7 @@ def why_not() -> str:
         if shutil.which(program) is None:
             return f"there is no {program}"
     tried = subprocess.run(
-        [*_unshare(), "sh", "-c", _TRIAL], capture_output=True, text=True, check=False
+        [*unshare(), "sh", "-c", _TRIAL], capture_output=True, text=True, check=False
     )
     return (tried.stderr.strip().splitlines() or ["no namespaces"])[-1] if tried.returncode else ""
 
@@ -38,7 +38,7 @@ def why_not() -> str:
 def become(*command: str) -> None:
     """This process goes on as `command` in there; does not return."""
     sys.stdout.flush()
-    os.execvp("unshare", [*_unshare(), *command])  # noqa: S606 - ours
+    os.execvp("unshare", [*unshare(), *command])  # noqa: S606 - ours
 
 
 def run(work: Callable[[], None]) -> None:

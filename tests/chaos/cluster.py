@@ -203,12 +203,20 @@ class Cluster:
     @contextmanager
     def replaced(self) -> Iterator[None]:
         """Returns once a cluster with another id answers.  Raises Unhealed."""
-        before = self.wait_for(lambda: self.ask(newest), "etcd answers").cluster_id
+        before = self.cluster_id()
         yield
         self.wait_for(
             lambda: (header := self.ask(newest)) and header.cluster_id != before,
             "a new cluster answers",
         )
+
+    def cluster_id(self) -> int:
+        """Return the cluster's ID, according to etcd.  Raises Unhealed."""
+        return self.wait_for(lambda: self.ask(newest), "etcd answers").cluster_id
+
+    def leader(self) -> str:
+        """Return the name of etcd's leader.  Raises Unhealed."""
+        return self.wait_for(lambda: self.said().get("leader"), "etcd has a leader")
 
     def voters(self) -> dict[str, str]:
         """The host of each voter, according to etcd.  Raises Unhealed."""

@@ -34,12 +34,14 @@ from tests.chaos.evidence import Clients, clients
 from tests.chaos.faults import (
     ACCIDENTS,
     FLIP,
+    GRAY,
     INTERRUPTIBLE,
     SOLITARY,
     Faults,
     accident_during,
     possible,
 )
+from tests.gray_failures import slow_disk_blocker
 
 EVERY, PAUSE = 20.0, 0.04
 OVERLAPPING = 0.5
@@ -79,6 +81,8 @@ class Run:
         apart from this machine."""
         kind = Kind.drawn(self.seed)
         print(f"seed {self.seed}: {kind}", flush=True)
+        if blocker := slow_disk_blocker():
+            print(f"no disk is slow or hangs, because {blocker}", flush=True)
         with (
             cluster(folder, kind, apart=alone) as made,
             clients(made, self.seed, self.pause) as those,
@@ -120,14 +124,14 @@ class Run:
     def _drawn(self, made: Cluster) -> Iterator[list[str]]:
         """Each kind of fault has its turn before any comes again."""
         draw = random.Random(f"{self.seed}/order")
-        kinds = possible((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY), made)
+        kinds = possible((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY, *GRAY), made)
         places = random.Random(f"{self.seed}/flips")
         while True:
             names = draw.sample(kinds, len(kinds))
             if self.flips:
                 names.insert(places.randrange(FLIP_WITHIN), FLIP)
             for name in names:
-                overlaps = name not in (*SOLITARY, FLIP) and draw.random() < OVERLAPPING
+                overlaps = name not in (*SOLITARY, *GRAY, FLIP) and draw.random() < OVERLAPPING
                 yield [name, accident_during(name, made, draw)] if overlaps else [name]
 
     def _judge(self, made: Cluster, those: Clients) -> object:

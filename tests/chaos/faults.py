@@ -14,18 +14,19 @@ import random
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 from attrs import define, field
 
-from tests.chaos import corruption, record
+from tests.chaos import corruption, network, record
 from tests.chaos.clients import put, value_of
-from tests.chaos.cluster import NEWEST, Cluster
+from tests.chaos.cluster import NEWEST, RESEED_TIMEOUT, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
 from tests.end_to_end.stand import etcd_process, executor_process
+from tests.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
 from tests.real_etcd import binary
 
 USUAL, LONGEST = 10.0, 60.0
@@ -71,11 +72,22 @@ SOLITARY = (
     "cluster_rolled_back",
 )
 """Faults that overlap with no other."""
+GRAY = (
+    "follower_disk_hangs",
+    "follower_starved",
+    "leader_starved",
+    "leader_disk_slow",
+    "all_disks_slow",
+)
+"""Faults that leave members alive but slow.  They check the scheduler's response, which a second
+fault would change, so they overlap with no other."""
 FLIP = "byte_flipped"
 """It overlaps with no other either, as a second fault could spread the damage."""
 _PADDING = b"." * 8192
 """Gives a value database pages of its own, which later writes do not rewrite."""
+_SLOW_FINDINGS = ("slow_member", "slow_disk")
 _NEED_NAMESPACES = ("host_cut_off", "disk_full")
+_NEED_STRACE = ("follower_disk_hangs", "leader_disk_slow", "all_disks_slow")
 _ONLY_ONE = ("master", "zookeeper")
 """A run has one of each, so two faults cannot hit it at the same time."""
 
@@ -84,7 +96,9 @@ Fault = Iterator[None]
 
 def possible(names: Sequence[str], cluster: Cluster) -> list[str]:
     """Those of the faults that this machine can produce."""
-    return [name for name in names if cluster.machines.apart or name not in _NEED_NAMESPACES]
+    impossible = () if cluster.machines.apart else _NEED_NAMESPACES
+    impossible += _NEED_STRACE if slow_disk_blocker() else ()
+    return [name for name in names if name not in impossible]
 
 
 def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
@@ -274,6 +288,88 @@ class Faults:
         for executor in executors:
             _signal(executor, signal.SIGCONT)
 
+    # Gray failures
+
+    def follower_disk_hangs(self) -> Fault:
+        """The disk hangs until the scheduler has removed the member."""
+        cluster = self.cluster
+        name, pid = self._voter(leader=False)
+        with self._keeps_members(but=name), hung_disk(pid):
+            yield
+            cluster.wait_for(lambda: name not in cluster.voters(), f"{name} is removed")
+
+    def follower_starved(self) -> Fault:
+        """The follower is starved until a finding names it."""
+        cluster = self.cluster
+        name, pid = self._voter(leader=False)
+        with self._keeps_members(but=name), starved(pid):
+            yield
+            cluster.wait_for(partial(self._is_reported, name), f"{name} is reported as slow")
+
+    def leader_starved(self) -> Fault:
+        yield from self._slow_leader(starved)
+
+    def leader_disk_slow(self) -> Fault:
+        yield from self._slow_leader(slow_disk)
+
+    def all_disks_slow(self) -> Fault:
+        """This outlasts -member-timeout, and with the slowest disks also -reseed-timeout."""
+        cluster = self.cluster
+        cluster.settle()
+        fsync_seconds, seconds = self.random.choice(
+            ((1.5, LONGEST), (5.0, LONGEST), (20.0, RESEED_TIMEOUT + 30.0))
+        )
+        self._tell(f"{fsync_seconds:g} s per fsync, {seconds:.0f} s")
+        with self._keeps_members(), ExitStack() as disks:
+            for name in cluster.voters():
+                pid = etcd_process(cluster.here.folder, name)
+                disks.enter_context(slow_disk(pid, fsync_seconds))
+            yield
+            cluster.wait(seconds)
+
+    def _slow_leader(self, slow_down: Callable[[int], AbstractContextManager[None]]) -> Fault:
+        """Keep the leader slow until another member leads.
+
+        The scheduler limits its transfers, so after LONGEST seconds a finding is enough.
+        """
+        cluster = self.cluster
+        name, pid = self._voter(leader=True)
+        deadline = time.monotonic() + LONGEST
+
+        def is_handled() -> bool:
+            overdue = time.monotonic() > deadline
+            return cluster.leader() != name or (overdue and self._is_reported(name))
+
+        with self._keeps_members(but=name), slow_down(pid):
+            yield
+            cluster.wait_for(is_handled, f"{name} loses its leadership or is reported as slow")
+
+    def _is_reported(self, name: str) -> bool:
+        findings = self.cluster.said().get("findings", ())
+        return any(f["member"] == name and f["name"] in _SLOW_FINDINGS for f in findings)
+
+    def _voter(self, *, leader: bool) -> tuple[str, int]:
+        """Wait for a healthy cluster.  Return the name and pid of its leader, or of a follower."""
+        self.cluster.settle()
+        leader_name = self.cluster.leader()
+        name = next(name for name in self._members() if (name == leader_name) == leader)
+        self._tell(name)
+        return name, etcd_process(self.cluster.here.folder, name)
+
+    @contextmanager
+    def _keeps_members(self, but: str = "") -> Iterator[None]:
+        """Report a violation if the block leads to a reseed, or to another member's removal."""
+        cluster = self.cluster
+        cluster_id = cluster.cluster_id()
+        voters = cluster.voters().keys() - {but}
+        yield
+        cluster.settle()
+        cause = f"only {but} was slow" if but else "all disks were slow"
+        if cluster.cluster_id() != cluster_id:
+            cluster.violations.append(f"the cluster was reseeded when {cause}")
+        elif removed := voters - cluster.voters().keys():
+            cluster.violations.append(f"{min(removed)} was removed when {cause}")
+
     # Mesos, ZooKeeper and schedulers
 
     def agent_killed(self) -> Fault:
@@ -361,10 +457,10 @@ class Faults:
             others.append(machines.master.partition(":")[0])
             self._tell("from all")
         self._tell({(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute"))
-        host.cut(others, hears=hears, speaks=speaks)
+        network.cut(host.address, others, hears=hears, speaks=speaks)
         with self.cluster.witness.outage(host):
             yield from self._lasting()
-        host.mend()
+        network.mend(host.address)
 
     def disk_full(self) -> Fault:
         host = self._host()

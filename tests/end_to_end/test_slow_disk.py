@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,32 +10,16 @@ import pytest
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.credentials import user_flag
 from tests.end_to_end.stand import etcd_process, get, until
+from tests.gray_failures import slow_disk, slow_disk_blocker
 from tests.real_etcd import VERSIONS
-
-DELAY_MS = 200
-
-
-@contextmanager
-def slow_disk(pid: int) -> Iterator[None]:
-    """Delay each fdatasync of that process.  Skips the test if it may not be traced."""
-    inject = f"--inject=fdatasync:delay_exit={DELAY_MS}ms"
-    command = ["strace", "-f", "-o", "/dev/null", "--trace=fdatasync", inject, "-p", str(pid)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
-        try:
-            assert strace.stderr is not None
-            if "attached" not in (said := strace.stderr.readline()):
-                pytest.skip(f"this user may not trace etcd: {said}")
-            yield
-        finally:
-            strace.terminate()
-            strace.communicate()
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 @pytest.mark.parametrize("version", VERSIONS)
 def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) -> None:
     """The finding names the member and its latency, and clears when the disk recovers."""
+    if blocker := slow_disk_blocker():
+        pytest.skip(blocker)
     with local_cluster(tmp_path, "-agents=3", "-tls", user_flag(tmp_path), version=version) as here:
         here.enable_users()
         leader = until(lambda: here.stats()["leader"], "there is a leader")
