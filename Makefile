@@ -150,8 +150,13 @@ test-apps: all etcd mesos ## run kube-apiserver and Patroni on a real cluster th
 
 .PHONY: chaos
 chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check what its clients see (MINUTES= SEED= FLIP=no)
-	@$(PYTHON) packaging/debian.py ip nft
+	@$(PYTHON) packaging/debian.py ip nft strace
 	@.venv/bin/python -m tests.chaos.driver $(MINUTES) $(SEED) $(if $(filter no,$(FLIP)),--no-flip)
+
+.PHONY: disruption
+disruption: all run-etcd mesos ## measure what clients see during failures, beside plain etcd (EVENTS="rollout defrag")
+	@$(PYTHON) packaging/debian.py ip nft strace
+	@.venv/bin/python bench/disruption.py $(addprefix -only=,$(EVENTS)) "$$(cat $(RUN_ETCD))/etcd"
 
 .PHONY: check
 check: $(VENV) ## check style, types and imports, and that generated files are up to date

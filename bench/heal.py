@@ -15,14 +15,13 @@ from __future__ import annotations
 
 import tempfile
 import time
-from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import stand
 
-from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd.gateway import Gateway
 
 STEPS = (
     ("task", "is TASK_FAILED"),
@@ -68,29 +67,16 @@ def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
     ports = stand.bare_ports(block, size)
     victim.kill()
     began = time.monotonic()
-    _until_done(lambda: gateway.remove_member(dead))
+    stand.until_accepted(lambda: gateway.remove_member(dead))
     added = gateway.add_learner([f"http://127.0.0.1:{ports[0]}"])
     cluster = ",".join(f"{m.name}=http://127.0.0.1:{m.peer}" for m in members)
     cluster += f",fresh=http://127.0.0.1:{ports[0]}"
     members.append(stand.start_bare(etcd, folder, "fresh", ports, cluster, "existing"))
-    _until_done(lambda: gateway.promote(added.id))
+    stand.until_accepted(lambda: gateway.promote(added.id))
     taken = time.monotonic() - began
     for member in members:
         member.kill()
     return taken
-
-
-def _until_done(change: Callable[[], object]) -> None:
-    """Ask again for as long as etcd refuses: there may be no leader, or the learner is behind."""
-
-    def done() -> bool:
-        try:
-            change()
-        except GatewayError:
-            return False
-        return True
-
-    stand.until(done, "the bare repair")
 
 
 def _healed(admin: int, size: int) -> tuple[float, ...]:

@@ -1,8 +1,8 @@
-"""What the proxy costs its clients, and how long they wait when members fail.
+"""What the proxy costs its clients.
 
     python bench/proxy.py [-only NAME] [-front tcp] [-size 3] [-runs 3] ETCD [ETCD ...]
 
-NAME is throughput, gaps, replacement or kubernetes.  `head bench/proxy_NAME.py` shows the method.
+NAME is throughput or kubernetes.  `head bench/proxy_NAME.py` shows the method.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import sys
 
 import stand
 
-PARTS = ("throughput", "gaps", "replacement", "kubernetes")
+PARTS = ("throughput", "kubernetes")
 
 
 def main() -> None:

@@ -25,6 +25,7 @@ from typing import Any
 
 from attrs import frozen
 
+from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.local_mesos import apache as apache_mesos
 from etcdmesos.local_mesos import embedded
 from etcdmesos.local_mesos.apache.control import LocalMesos
@@ -364,6 +365,19 @@ def until(
         if time.monotonic() > deadline:
             raise SystemExit(f"bench: {what} did not come up within {limit:g} s")
         time.sleep(pause)
+
+
+def until_accepted(change: Callable[[], object]) -> None:
+    """Retry a change while etcd refuses it: there may be no leader, or the learner is behind."""
+
+    def accepted() -> bool:
+        try:
+            change()
+        except GatewayError:
+            return False
+        return True
+
+    until(accepted, "the changed cluster")
 
 
 def get(port: int, path: str) -> Any:

@@ -6,7 +6,9 @@ import sys
 import pytest
 
 from tests import real_mesos
+from tests.chaos import apart
 from tests.docs.test_links import ROOT
+from tests.gray_failures import slow_disk_blocker
 from tests.real_etcd import VERSIONS, binary
 from tests.waiting import LIMIT
 
@@ -16,9 +18,10 @@ SHORTEST = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
+    "disruption": ["-only=replace", "-only=follower-cut-off", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "outage": ["-only=declare-dead", "-ping=1", "ETCD"],
-    "proxy": ["-only=throughput", "-only=gaps", "-only=replacement", "-runs=1", "ETCD"],
+    "proxy": ["-only=throughput", "-runs=1", "ETCD"],
     "repository": ["-only=48", "-idle=1", "ETCD"],
     "reseed": ["-mebibytes=0,1", "-runs=1", "ETCD"],
     "restart": ["-runs=1", "ETCD"],
@@ -30,11 +33,13 @@ SHORTEST = {
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
 SHARED = {"memory_s3", "stand", "state_reading"}
-SHARED |= {f"proxy_{part}" for part in ("gaps", "kubernetes", "replacement", "throughput")}
+SHARED |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
+SHARED |= {f"disruption_{part}" for part in ("clusters", "writers")}
 LONG = {
     "backup",
     "change_log",
     "corruption",
+    "disruption",
     "heal",
     "outage",
     "proxy",
@@ -52,6 +57,8 @@ LONG = {
     "name", [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SHORTEST]
 )
 def test_a_benchmark_prints_its_figures(name):
+    if name == "disruption" and (blocker := apart.why_not() or slow_disk_blocker()):
+        pytest.skip(blocker)
     assert_prints_figures(name)
 
 

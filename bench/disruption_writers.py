@@ -1,0 +1,140 @@
+"""The clients of disruption.py, and the figures that are computed from their writes."""
+
+from __future__ import annotations
+
+import math
+import statistics
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import pairwise
+
+import stand
+from attrs import frozen
+
+from etcdmesos.adapters.etcd.client import etcd3, grpc
+
+WRITERS = 3
+"""The proxy connects one to each member."""
+PAUSE_SECONDS = 0.02
+WINDOW_SECONDS = 5.0
+"""Latency is averaged over this time, both before and after the event."""
+STALL_SECONDS = 1.0
+CHANNEL_OPTIONS = [
+    # Like etcd's Go client, use all connected endpoints in turn.
+    ("grpc.lb_policy_name", "round_robin"),
+    # Drop the connection to a machine that has vanished.
+    ("grpc.keepalive_time_ms", 30_000),
+    ("grpc.keepalive_timeout_ms", 10_000),
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.enable_http_proxy", 0),
+]
+
+
+@frozen
+class Write:
+    """One request.  Its times are in seconds since the start of the event."""
+
+    start: float
+    end: float
+    failed: bool
+
+    @property
+    def latency(self) -> float:
+        return self.end - self.start
+
+
+class Writers:
+    """Clients that each send one write at a time, and never repeat a failed one."""
+
+    def __init__(self, event_at: float) -> None:
+        self.histories: list[list[Write]] = [[] for _ in range(WRITERS)]
+        self.stopped_after = math.inf
+        self._event_at = event_at
+        self._stopped = threading.Event()
+
+    def elapsed(self) -> float:
+        """Return the seconds since the start of the event, which are negative before it."""
+        return time.monotonic() - self._event_at
+
+    def run(self, history: list[Write], target: Callable[[], str], timeout: float) -> None:
+        """Write until `stop`.  When the endpoints change, reconnect between two writes."""
+        request = etcd3.etcdrpc.PutRequest(key=b"key", value=bytes(256))
+        while not self._stopped.is_set():
+            endpoints = target()
+            with grpc.insecure_channel(endpoints, CHANNEL_OPTIONS) as channel:
+                put = etcd3.etcdrpc.KVStub(channel).Put
+                while not self._stopped.wait(PAUSE_SECONDS) and target() == endpoints:
+                    start = self.elapsed()
+                    failed = False
+                    try:
+                        put(request, timeout, wait_for_ready=True)
+                    except grpc.RpcError:
+                        failed = True
+                    # A write that is in progress at the stop counts only up to that moment.
+                    end = min(self.elapsed(), self.stopped_after)
+                    history.append(Write(start, end, failed and not self._stopped.is_set()))
+
+    def wait_for_responses(self) -> None:
+        """Wait until the writes that are now in progress have ended."""
+        now = self.elapsed()
+        stand.until(lambda: all(history[-1].end > now for history in self.histories), "a writer")
+
+    def stop(self) -> None:
+        self.stopped_after = min(self.stopped_after, self.elapsed())
+        self._stopped.set()
+
+    def writes_since_event(self) -> list[Write]:
+        return [write for history in self.histories for write in history if write.end > 0]
+
+    def longest_gap(self) -> float:
+        """Return the longest time for which any one writer had no successful write."""
+        gaps = []
+        for history in self.histories:
+            successes = [write.end for write in history if write.end > 0 and not write.failed]
+            gaps += [end - start for start, end in pairwise([0, *successes, self.stopped_after])]
+        return max(gaps)
+
+    def usual_latency(self) -> float:
+        """Return the mean latency of the writes that ended shortly before the event."""
+        writes = (write for history in self.histories for write in history)
+        return statistics.mean(w.latency for w in writes if -WINDOW_SECONDS < w.end <= 0)
+
+    def recovered_after(self) -> float | None:
+        """Return when every writer's latency was within twice the usual again, or None.
+
+        The search starts after the last failed or stalled write, because an operation may begin
+        with a quiet period.
+        """
+        limit = 2 * self.usual_latency()
+        disrupted = (w for w in self.writes_since_event() if w.failed or w.latency > STALL_SECONDS)
+        start = max((write.end for write in disrupted), default=0.0)
+        while start + WINDOW_SECONDS <= self.stopped_after:
+            if all(_mean_latency(history, start) <= limit for history in self.histories):
+                return start
+            start += 0.25
+        return None
+
+
+def _mean_latency(history: list[Write], start: float) -> float:
+    """Return the mean latency of the writes that overlap the window from `start`."""
+    end = start + WINDOW_SECONDS
+    return statistics.mean(w.latency for w in history if w.end > start and w.start < end)
+
+
+@contextmanager
+def writing(target: Callable[[], str], timeout: float) -> Iterator[Writers]:
+    """Start the writers, and enter the block once their usual latency is known."""
+    lead_seconds = 1 + WINDOW_SECONDS  # the first second is for connecting
+    writers = Writers(event_at=time.monotonic() + lead_seconds)
+    with ThreadPoolExecutor(WRITERS) as pool:
+        runs = [pool.submit(writers.run, history, target, timeout) for history in writers.histories]
+        try:
+            time.sleep(lead_seconds)
+            yield writers
+        finally:
+            writers.stop()
+        for run in runs:
+            run.result()
