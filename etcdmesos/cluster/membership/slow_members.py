@@ -17,6 +17,7 @@ from etcdmesos.cluster.membership.leader_transfer import (
 )
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.commands import ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_SLOWNESS, Member
 from etcdmesos.cluster.state.slowness import SlowPeriod
@@ -73,6 +74,8 @@ def _move_leadership(context: Context, leader: Member, state: Assessment) -> Con
     now = context.now
     if not _may_transfer(model, leader, now) or leader_transfer_blocker(model, now, name=""):
         return context
+    if model.under_way(ProbeProgress):
+        return context  # the transfer could drop that test write, which would look like an outage
     for member in ranked_successors(model, state, now):
         if _can_take_over(model, member, leader, state):
             period = model.slow_period
