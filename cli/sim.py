@@ -164,8 +164,8 @@ def _outcomes(
     if values["jobs"] == 1:
         yield from itertools.chain.from_iterable(map(_run_batch, batches))
         return
-    # Spawned, not forked: nothing of this process may lead to another outcome there.
-    with multiprocessing.get_context("spawn").Pool(values["jobs"]) as pool:
+    # A spawned process could not load the compiled modules from the single-file executable.
+    with multiprocessing.get_context("fork").Pool(values["jobs"]) as pool:
         waves = iter(lambda: list(itertools.islice(batches, values["jobs"] * 2)), [])
         for wave in waves:
             for outcomes in pool.imap(_run_batch, wave):

@@ -466,3 +466,10 @@ def test_what_the_standard_library_imports_lazily_comes_along() -> None:
         [sys.executable, "-c", program], cwd=BUILD.parent, capture_output=True, text=True
     )
     assert found.stdout.split() == ["glob", "glob.x"]
+
+
+def test_the_simulation_runs_in_several_processes():
+    """The workers need the archive's compiled modules too."""
+    command = [ROOT / "bin" / "etcd-mesos-sim", "-seeds=1", "-jobs=2"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, done.stderr
