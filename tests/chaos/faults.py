@@ -299,12 +299,19 @@ class Faults:
             cluster.wait_for(lambda: name not in cluster.voters(), f"{name} is removed")
 
     def follower_starved(self) -> Fault:
-        """The follower is starved until a finding names it."""
+        """The follower is starved until it is reported as slow.
+
+        On a busy machine it may miss every probe instead, and is then replaced as a silent member.
+        """
         cluster = self.cluster
         name, pid = self._voter(leader=False)
+
+        def is_handled() -> bool:
+            return self._is_reported(name) or name not in cluster.voters()
+
         with self._keeps_members(but=name), starved(pid):
             yield
-            cluster.wait_for(partial(self._is_reported, name), f"{name} is reported as slow")
+            cluster.wait_for(is_handled, f"{name} is reported as slow or removed")
 
     def leader_starved(self) -> Fault:
         yield from self._slow_leader(starved)

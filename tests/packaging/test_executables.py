@@ -470,6 +470,6 @@ def test_what_the_standard_library_imports_lazily_comes_along() -> None:
 
 def test_the_simulation_runs_in_several_processes():
     """The workers need the archive's compiled modules too."""
-    command = [ROOT / "bin" / "etcd-mesos-sim", "-seeds=1", "-jobs=2"]
+    command = [executable("etcd-mesos-sim"), "-seeds=1", "-jobs=2"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stderr
