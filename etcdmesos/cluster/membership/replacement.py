@@ -202,7 +202,7 @@ def _failed_voter_removal(model: Model, listing: MemberList, now: float) -> Repa
     for member in model.record.members:
         if member.role is not Role.VOTER:
             continue
-        failure = reasons_to_replace(model, now).get(member.name)
+        failure = reason_to_replace(model, member, now)
         if failure is None:
             continue
         entry = entry_of(member, listing)

@@ -29,14 +29,7 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     if is_readdressed(model, member):
         return address_changed(member)
     if member.step in (Step.VOTER, Step.REMOVING):
-        if not settings.repair_slow_members and _is_stuck(model, member):
-            return None
-        timeout = _absence_timeout(model, member)
-        absent_for = now - model.disconnected_since.get(name, now)
-        # The member may return, so it stays as long as no replacement could be launched.
-        if absent_for >= timeout and launch_blocker(model) is None:
-            return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=timeout)
-        return None
+        return _absence_reason(model, member, now)
     # The member has not served as a voter yet.  Both Mesos and the probes must have lost it.
     unreachable_for = [
         now - at for t in member.tasks if (at := model.unreachable_since.get(t.id)) is not None
@@ -49,6 +42,18 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     if member.role is Role.VOTER and _late_to_start(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
     return None
+
+
+def _absence_reason(model: Model, member: Member, now: float) -> Reason | None:
+    """Return a reason if the voter has not served with the others for too long, or else None."""
+    since = model.disconnected_since.get(member.name)
+    if since is None or (_is_stuck(model, member) and not model.settings.repair_slow_members):
+        return None
+    timeout = _absence_timeout(model, member)
+    # The member may return, so it stays as long as no replacement could be launched.
+    if now - since < timeout or launch_blocker(model) is not None:
+        return None
+    return Reason(Code.MEMBER_NOT_IN_QUORUM, member=member.name, seconds=timeout)
 
 
 def replacement_due_at(model: Model, member: Member, now: float) -> float | None:
