@@ -132,7 +132,9 @@ def test_a_quota_that_is_too_small_is_raised_by_the_flag_of_the_disk(
 def test_what_was_not_watched_is_not_stuck() -> None:
     """A member that was silent for long, and has applied nothing meanwhile, gets a new start."""
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
-    assert found(f"{silent}\n{ALL} stuck=etcd-2\ntick 8") == []
+    back = f"{silent}\n{ALL} stuck=etcd-2"
+    assert found(f"{back}\ntick 5") == []
+    assert found(f"{back}\ntick 8") == [(FindingKind.STUCK_APPLIED_INDEX, "etcd-2")]
 
 
 @given(st.lists(st.tuples(st.floats(0, 300), st.integers(0, 3)), min_size=1, max_size=30))
