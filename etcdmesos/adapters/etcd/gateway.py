@@ -11,7 +11,7 @@ import json
 import re
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from attrs import evolve, field, frozen
 
@@ -66,11 +66,13 @@ _NOT_PROPOSED = (
     "etcdserver: rpc not supported for learner",
     "etcdserver: not capable",
 )
-_PARTS = 8
-"""Such a part of the time is enough for Status, where it may wait for nothing but a token."""
-_MOST = 3 / 4
-"""The share of the timeout for Status without a token.  The rest is for the pages that still
-respond during a defragmentation or a slow fsync."""
+_STATUS_SHARE = 3 / 4
+"""Status gets this share of the timeout.  The rest is for the pages that still respond during a
+defragmentation or a slow fsync."""
+_STATUS_SHARE_WITH_TOKEN = 1 / 2
+"""This share is smaller, because etcd waits until it knows a token, even one of an earlier cluster.
+It must still be enough for a TLS handshake with a slow or distant member."""
+_VERSION_SHARE = 1 / 8
 _CLOCK_TOLERANCE_SECONDS = 0.05
 """A request may time out this much early, because gRPC timeouts are rounded."""
 _LOGIN_SECONDS = 20.0
@@ -98,7 +100,6 @@ class Gateway:
     """For https://."""
     longest: int = ANSWER_BYTES_MAX
     """So many bytes of an answer are taken."""
-    _PART_WITH_TOKEN: ClassVar[float] = 1 / _PARTS
 
     def __attrs_post_init__(self) -> None:
         host_and_port(self.client_url)
@@ -128,8 +129,8 @@ class Gateway:
 
     def _status(self, token: str) -> MemberHealth:
         deadline = Deadline.of(self.timeout)
-        part = self._PART_WITH_TOKEN if token else _MOST
-        patience = Deadline(self.timeout, deadline.until - self.timeout * (1 - part))
+        share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
+        patience = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
         try:
             return _health(self._ask("/v3/maintenance/status", {}, patience, token))
         except GatewayError as error:
@@ -217,7 +218,7 @@ class Gateway:
 
     def cluster_version(self) -> str:
         """etcd's cluster version; "" while there is none.  Raises GatewayError."""
-        return self._version("etcdcluster", Deadline.of(self.timeout / _PARTS))
+        return self._version("etcdcluster", Deadline.of(self.timeout * _VERSION_SHARE))
 
     def _version(self, name: str, deadline: Deadline) -> str:
         answer = ask(self.client_url, "/version", deadline, tls_identity=self.tls_identity)

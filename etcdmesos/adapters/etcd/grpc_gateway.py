@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import time
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any
 
 from attrs import frozen
 
@@ -83,9 +83,6 @@ _CALLS: Mapping[str, tuple[str, Fields, Fields]] = {
 @frozen
 class GrpcGateway(Gateway):
     """A Gateway that does not need etcd's JSON gateway.  `call` takes the paths in _CALLS only."""
-
-    _PART_WITH_TOKEN: ClassVar[float] = 1 / 2
-    """Of the time for Status.  An external member may not serve the pages that stand in for it."""
 
     def _ask(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
         method, asked, answered = _CALLS[path]

@@ -9,10 +9,12 @@ from contextlib import closing, suppress
 
 import pytest
 
+from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
 from tests.gray_failures import slow_disk, slow_disk_blocker
@@ -54,6 +56,26 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
 
     with slow_disk(member.process.pid, 1.5):
         assert until(blocked_probe, "a probe finds the database blocked").health.serving_voter
+
+
+def test_a_probe_with_a_token_waits_for_a_late_tls_handshake(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    ctl.run(["ca", "init"], {})
+    ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
+    user = EtcdUser(lambda: ("root", "secret"))
+    with etcd_cluster(VERSIONS[-1], 0, tmp_path / "etcd") as cluster:
+        cluster.members.append(member := cluster.new_member())
+        url = member.client_url = member.client_url.replace("http:", "https:")
+        tls = "--cert-file=m.crt", "--key-file=m.key"
+        member.start(f"{member.name}={member.peer_url}", options=tls)
+        gateway = Gateway(url, 12.0, user, of_files("ca.crt", "m.crt", "m.key"))
+        until(gateway.status, "etcd serves", ignoring=(GatewayError,))
+        enable_users(member.version, url, "root:secret", "--cacert=ca.crt")
+        until(lambda: gateway.read_nothing() or user.token, "the user has a token")
+
+        member.signal(signal.SIGSTOP)
+        threading.Timer(gateway.timeout / 6, member.signal, [signal.SIGCONT]).start()
+        assert gateway.probe().serving_voter
 
 
 def test_a_patient_test_write_outlasts_the_usual_timeout(member):

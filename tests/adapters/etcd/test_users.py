@@ -320,5 +320,5 @@ def test_a_token_of_the_cluster_before_keeps_nobody_waiting(version: str, tmp_pa
     with etcd_cluster(version, 1, tmp_path / "after") as after:
         url = after.members[0].client_url
         enable_users(version, url, ROOT)
-        assert Gateway(url, PATIENCE, root).status().serving_voter
+        assert Gateway(url, 8.0, root).status().serving_voter  # it waits for half of that
         assert Gateway(url, PATIENCE, root).list_members().refusal == ""
