@@ -128,6 +128,23 @@ def test_a_slow_follower_loses_its_clients_until_it_recovers():
     assert (cluster.state, cluster.found) == ("healthy", set())
 
 
+@pytest.mark.parametrize(
+    ("answers", "seconds", "leaving"),
+    [
+        pytest.param("etcd-1 etcd-3", 10, ["etcd-2"], id="it misses probes"),
+        pytest.param(" ".join(NAMES), 30, [], id="it recovers"),
+        pytest.param("", 70, [], id="the scheduler is cut off"),
+    ],
+)
+def test_a_short_silence_does_not_count_as_a_recovery(answers, seconds, leaving):
+    cluster = Cluster.healthy()
+    cluster.suffer("delay-etcd-2=200", 200)
+    cluster.play(f"etcd {answers}\ntick {seconds}")
+    assert cluster.members_with("slow") == []
+    cluster.suffer("delay-etcd-2=200", 130)
+    assert cluster.members_with("leaving") == leaving
+
+
 def test_only_two_replacements_are_started_while_members_keep_being_slow():
     cluster = Cluster.healthy()
     for name in ("etcd-2", "etcd-3"):

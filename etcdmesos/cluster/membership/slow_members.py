@@ -15,7 +15,7 @@ from etcdmesos.cluster.membership.leader_transfer import (
     ranked_successors,
     transfer_leadership,
 )
-from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.commands import ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
@@ -41,7 +41,7 @@ def plan_slow_members(context: Context) -> Context:
     state = assess(context.model, context.now)
     context = _cancel_needless_replacements(_track_slow_members(context, state), state)
     model = context.model
-    slow_members = [m for m in model.record.members if m.name in model.slow_period.slow_since]
+    slow_members = [m for m in model.record.members if m.name in state.performance.slow_or_stuck]
     if not slow_members or not model.settings.repair_slow_members:
         return context
     if any(in_progress(model, operation, context.now) for operation in Operation):
@@ -59,13 +59,24 @@ def plan_slow_members(context: Context) -> Context:
 def _track_slow_members(context: Context, state: Assessment) -> Context:
     """Record since when each member is slow or stuck, and reset the limits after a calm time."""
     period = context.model.slow_period
-    names = (*state.performance.slow, *state.performance.stuck)
+    # A slow member misses some probes.  If each miss reset its timer, it would never be replaced.
+    silent = (name for name in period.slow_since if _is_briefly_silent(context, name))
+    names = (*state.performance.slow_or_stuck, *silent)
     slow_since = {name: period.slow_since.get(name, context.now) for name in names}
     if slow_since == period.slow_since:
         return context
     if not period.slow_since and context.now - period.changed_at >= CALM_SECONDS:
         period = SlowPeriod()
     return context.update(slow_period=evolve(period, slow_since=slow_since, changed_at=context.now))
+
+
+def _is_briefly_silent(context: Context, name: str) -> bool:
+    """Return whether the member does not answer now, but did so within -member-timeout."""
+    model = context.model
+    member = model.record.member(name)
+    if member is None or fresh_view(model, member, context.now) is not None:
+        return False
+    return context.now - model.member_view(name).latest_at < model.settings.member_timeout
 
 
 def _move_leadership(context: Context, leader: Member, state: Assessment) -> Context:

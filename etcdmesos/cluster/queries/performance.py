@@ -35,6 +35,11 @@ class Performance:
     stall_lasts: bool = False
     """Whether those disks have stalled for more than a moment."""
 
+    @property
+    def slow_or_stuck(self) -> tuple[str, ...]:
+        """Return the voters that should not lead."""
+        return self.slow + self.stuck
+
     def keeps_up(self, name: str) -> bool:
         """Return whether the voter `name` shows no sign of slowness."""
         return name not in self.slow and name not in self.suspect

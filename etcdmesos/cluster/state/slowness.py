@@ -57,7 +57,7 @@ class SlowPeriod:
     """A period in which members are slow or stuck.  The actions in one period are limited."""
 
     slow_since: Mapping[str, float] = {}
-    """Since when each member that is slow or stuck now has been so, by name."""
+    """Since when each slow or stuck member has been so, by name.  A short silence is included."""
     changed_at: float = 0.0
     """When `slow_since` last changed."""
     transfers: int = 0

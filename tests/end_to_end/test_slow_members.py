@@ -1,0 +1,100 @@
+"""A leader's disk or process becomes slow.  The cluster has TLS and users."""
+
+from __future__ import annotations
+
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.cluster.membership.slow_members import REPLACE_AFTER_SECONDS
+from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
+from tests.end_to_end.proxies import proxy
+from tests.end_to_end.stand import etcd_process, get, until
+from tests.end_to_end.writer import Writer, connected
+from tests.gray_failures import slow_disk, slow_disk_blocker, starved
+from tests.real_etcd import PATIENCE, VERSIONS
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("version", VERSIONS)
+def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) -> None:
+    """The finding names the member and its latency, and clears when the disk recovers."""
+    if blocker := slow_disk_blocker():
+        pytest.skip(blocker)
+    with local_cluster(tmp_path, "-agents=3", "-tls", user_flag(tmp_path), version=version) as here:
+        here.enable_users()
+        leader = until(lambda: here.stats()["leader"], "there is a leader")
+
+        def found() -> dict[str, str]:
+            findings = here.stats()["findings"]
+            return {one["member"]: one["text"] for one in findings if one["name"] == "slow_disk"}
+
+        def latency(member: str) -> float:
+            series = rf'^etcd_mesos_member_fsync_seconds{{.*member="{member}"}} (\S+)$'
+            values = re.findall(series, get(here.scheduler.admin, "/metrics")[1], re.MULTILINE)
+            return float(values[0]) if values else 0.0
+
+        with slow_disk(etcd_process(tmp_path, leader)):
+            until(lambda: latency(leader), "the latency is measured")
+            texts = until(found, "the disk is reported")
+            assert list(texts) == [leader]
+            assert re.fullmatch(rf"the disk of {leader} on .* takes \d+ ms", texts[leader])
+            until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
+            assert "because the leader's disk is slow" in here.ctl("events")
+            here.ctl("wait", "healthy")
+        until(lambda: not found(), "the finding clears")
+        assert here.stats()["launched_servers"] == 3
+
+
+def serving_member(client):
+    """Write a key, and return the ID of the member that answered."""
+    return f"{client.put('key', 'value').header.member_id:016x}"
+
+
+def client_of_member(url, user, member_id):
+    """Return a client that has logged in through the proxy, and is connected to this member."""
+
+    def connect():
+        client = connected([url], user)
+        return client if serving_member(client) == member_id else client.close()
+
+    return until(connect, "the proxy chooses that member")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3 * REPLACE_AFTER_SECONDS)
+def test_a_starved_leader_loses_its_clients_and_is_replaced(tmp_path):
+    """The client logs in only once, so its token must also work on another member."""
+    flags = "-agents=4", "-tls", user_flag(tmp_path), CHEAP_LOGINS
+    with (
+        local_cluster(tmp_path, *flags) as here,
+        proxy(
+            here.stand.master,
+            here.version,
+            f"-cluster-name={here.name}",
+            "-front=tcp",
+            *here.tls.client_flags,
+        ) as front,
+    ):
+        here.enable_users()
+        leader = until(lambda: here.stats()["leader"], "there is a leader")
+        leader_id = here.members()[leader]["id"]
+        with (
+            client_of_member(front.url, here.user, leader_id) as client,
+            starved(here.etcd(leader)),
+        ):
+            until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
+            due_at = time.monotonic() + REPLACE_AFTER_SECONDS
+            until(lambda: serving_member(client) != leader_id, "the client has moved")
+
+            with Writer([front.url], here.user, timeout=PATIENCE) as writer:
+                while time.monotonic() < due_at:
+                    writer.wait_for(20)
+                    assert serving_member(client) != leader_id
+                stats = here.healthy(without=[leader])
+            assert (writer.failures, writer.missing(client)) == ([], [])
+        assert (stats["launched_servers"], stats["generation"]) == (4, here.first_generation)
+        assert "because the leader is slow" in here.ctl("events")
