@@ -155,10 +155,12 @@ class Run:
         return histories, answers, watches, leases, truth
 
     def _judge_reports(self, made: Cluster) -> None:
-        """What the schedulers have reported as corrupt, and what they have backed up."""
+        """Check the schedulers' reports of corruption, their backups, and their internal errors."""
         found = made.corruption
         log = [line for one in made.here.started for line in one.daemon.drain()]
         self.violations += found.violations(log, made.witness.backups)
+        if errors := [line for line in log if "the core failed" in line]:
+            self.violations.append(f"{len(errors)} steps raised an error, the first: {errors[0]}")
         print(f"comparisons seen: {len(found.comparisons)}, bytes flipped: {len(found.flipped)}")
 
     def _keep(self, folder: Path, made: Cluster, evidence: object) -> None:
