@@ -277,10 +277,11 @@ def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_si
     assert_restarted_with_every_write(world)
 
 
-def test_a_record_from_the_bootstrap_keeps_volumes_whose_tasks_are_forgotten() -> None:
-    """A new master lists no earlier task, so only the volumes show that members were launched."""
-    world = on_volumes()
-    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+@pytest.mark.parametrize(("volume_size", "step"), [(512.0, b"launching"), (0.0, b"joining")])
+def test_a_record_from_the_bootstrap_keeps_data_whose_tasks_are_forgotten(volume_size, step):
+    """A new master lists no earlier task.  Only a volume, or one saved start, shows the launch."""
+    world = on_volumes(volume_size=volume_size)
+    launched = next(n for n, old in enumerate(world.records.history) if step in old.znode.data)
     world.operator.pause(600)
     world.run(5.0)
     for executor in tuple(world.executors.running):

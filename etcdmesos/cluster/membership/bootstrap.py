@@ -296,7 +296,8 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
         may_have_kept_running = not master_states.isdisjoint({*MAY_RUN, TaskState.GONE})
         return may_have_kept_running or _exited_unobserved(model, member)
     executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in statuses(model, member))
-    if (member.volume or executor_ran) and _exited_unobserved(model, member):
+    may_have_data = member.volume or executor_ran or _started_task_is_gone(model)
+    if may_have_data and _exited_unobserved(model, member):
         # A record that was rolled back does not show that the member started.  Only its disk can.
         return True
     # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
@@ -310,13 +311,23 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
     That happens in a power cut.  The member may have data even so, because etcd accepts writes a
     moment before its executor reports that it serves.
     """
+    may_have_launched = _volume_exists(model, member) or _started_task_is_gone(model)
     return model.start_attempt_inherited and any(
         status.failure_reported_by_agent
         or status.state is TaskState.GONE_BY_OPERATOR
-        or (status.state is TaskState.GONE and _volume_exists(model, member))
+        or (status.state is TaskState.GONE and may_have_launched)
         or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
         for status in statuses(model, member)
     )
+
+
+def _started_task_is_gone(model: Model) -> bool:
+    """Return whether Mesos no longer knows a task of this attempt, although that task has started.
+
+    Mesos may then have forgotten the others too, so TASK_GONE does not prove that they never ran.
+    """
+    started = (m for m in model.record.members if m.step in (Step.JOINING, Step.VOTER))
+    return any(status.state is TaskState.GONE for m in started for status in statuses(model, m))
 
 
 def _volume_exists(model: Model, member: Member) -> bool:
