@@ -34,6 +34,8 @@ class ClientWatch:
         self._world = world
         self._seen: object = None
         self._since = 0.0
+        self._commit_indexes: dict[int, int] = {}
+        """The highest commit index of each cluster, by its ID."""
         world.clock.call_after(LOOKS_EVERY, self._tick)
 
     def _tick(self) -> None:
@@ -52,7 +54,8 @@ class ClientWatch:
         # A new cluster has committed a write, even if it has failed again before this look.
         cluster_id = world.books.durable and world.books.durable.cluster_id
         seen = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
-        if seen != self._seen:
+        quorum_came_and_went = self._update_commit_indexes() and not committing
+        if seen != self._seen or quorum_came_and_went:
             self._seen, self._since = seen, world.clock.now
         if writable is not None:
             said, lasted = availability(model, scheduler.now), world.clock.now - self._since
@@ -65,6 +68,17 @@ class ClientWatch:
                     record_outdated=bool(newer_than_record(model)),
                 )
             )
+
+    def _update_commit_indexes(self) -> bool:
+        """Save each cluster's commit index, and return whether one has advanced."""
+        advanced = False
+        for process in self._world.etcd.processes:
+            if not process.serving_peers:
+                continue
+            if process.raft.commit > self._commit_indexes.get(process.cluster_id, 0):
+                self._commit_indexes[process.cluster_id] = process.raft.commit
+                advanced = True
+        return advanced
 
     def _writable(self, leaders: list[EtcdProcess]) -> bool | None:
         """None if that depends on the client: on its place in the network, its timeouts, or which

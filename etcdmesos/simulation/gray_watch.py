@@ -84,7 +84,7 @@ class GrayWatch:
         fast = sum(not voter.host.disk.impaired for voter in voters)
         earlier = self._lagging
         self._lagging = {}
-        if not has_quorum(fast, len(leader.raft.state.voters)):
+        if not has_quorum(fast, len(leader.raft.state.voters)) or self._hides_status(leader):
             return
         for voter in voters:
             applied = voter.raft.state.applied
@@ -92,6 +92,12 @@ class GrayWatch:
                 self._lagging[voter] = earlier[voter]
             elif applied < leader.raft.commit:
                 self._lagging[voter] = (applied, self._world.clock.now)
+
+    def _hides_status(self, leader: EtcdProcess) -> bool:
+        """Return whether the scheduler lacks the user that it needs to read the commit index."""
+        world = self._world
+        may_read = world.options.etcd_user or world.etcd.tells_everybody
+        return bool(leader.raft.state.users) and not may_read
 
     def _measure_disks(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Count for how long no voter has had a fault, except for a delay that all disks share."""

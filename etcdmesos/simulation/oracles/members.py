@@ -133,7 +133,11 @@ def members_leave_the_list_first(books: Books, fact: Stored) -> Iterator[str]:
             continue
         if told.listing is None or not told.listing_stands:
             yield f"{member.name} leaves the record before etcd's member list was read"
-        elif told.listing.by_peer_url(member.peer_url) or told.listing.by_id(member.id):
+            continue
+        at_address = told.listing.by_peer_url(member.peer_url)
+        # An outdated record can have a removed member whose address a later member has taken.
+        address_reused = at_address is not None and at_address.name in books.forgotten_names
+        if told.listing.by_id(member.id) or (at_address is not None and not address_reused):
             yield f"{member.name} leaves the record while etcd lists it"
 
 
