@@ -98,7 +98,7 @@ run-mesos: $(VENV_PIP)
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
 
 .PHONY: test
-test: all run-etcd run-mesos ## run the core tests and one real cluster, in about five minutes (PYTEST_FLAGS=)
+test: all run-etcd run-mesos ## run the core tests and one real cluster, in five to ten minutes (PYTEST_FLAGS=)
 	@.venv/bin/pytest -n $(TEST_JOBS) --suite=core $(PYTEST_FLAGS)
 
 .PHONY: test-all

@@ -23,7 +23,6 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.version import VERSION
 
 from .examples import EXAMPLES
-from .flag_names import OF_ANY_PROGRAM
 from .settings import FlagValues, Setting, without_logins
 
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
@@ -389,6 +388,8 @@ def without_effect(
 ) -> list[str]:
     """One line about all flags of the original, one for each other flag without effect, and one for
     each variable; none shows a value."""
+    from .flag_names import OF_ANY_PROGRAM  # the executor is built without this table
+
     flags, lines = tuple(flags), []
     idle = [f"-{one.name}" for one in flags if one.without_effect and values[one.key] is not None]
     if idle:

@@ -30,6 +30,7 @@ from setuptools.build_meta import (
     prepare_metadata_for_build_wheel,
 )
 from setuptools.build_meta import build_wheel as wheel_of_setuptools
+from versioning import write_version
 
 from steps import ROOT, Refused
 
@@ -61,6 +62,8 @@ IMPORT_FROM = re.compile(rb"^( *)from (pymesos|http_parser)\b", re.MULTILINE)
 IMPORT = re.compile(rb"^( *)import (pymesos|http_parser)$", re.MULTILINE)
 
 Settings = Mapping[str, str | list[str] | None] | None
+
+write_version()  # every hook of setuptools reads it
 
 
 def get_requires_for_build_wheel(_config_settings: Settings = None) -> list[str]:

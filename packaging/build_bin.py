@@ -26,7 +26,7 @@ import subprocess
 import sys
 import tempfile
 import zipfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib.metadata import Distribution
 from pathlib import Path, PurePosixPath
@@ -37,6 +37,7 @@ import own_python
 import yaml
 from executable_start import PREPARED, PREPARED_LIBRARY, PREPARED_METHODS
 from packaging.requirements import Requirement
+from versioning import write_version
 
 from steps import CACHE, INTERRUPTED, ROOT, Refused, one_at_a_time, say
 
@@ -58,6 +59,10 @@ class Executable:
     """It always runs with its own Python."""
     imported_later: tuple[str, ...] = ()
     """Modules that main() imports during a start.  Their code is prepared like that of `entry`."""
+    empty_modules: tuple[str, ...] = ()
+    """Modules of ours that are bundled without their code."""
+    charts: str = "*"
+    """The pattern for the files of statecharts/ that are bundled."""
 
 
 EXECUTABLES = {
@@ -82,6 +87,10 @@ EXECUTABLES = {
             | {"pyrage", "starlette", "uvicorn"}
         ),
         for_agents=True,
+        # Any change in this file needs a rollout, so it omits what changes with other programs:
+        # the old names that `etcdmesos` installs, the version, and their flags and charts.
+        empty_modules=("etcdmesos", "etcdmesos._version", "etcdmesos.cli.flag_names"),
+        charts="executor.yaml",
     ),
     "etcd-mesos-local": Executable("etcdmesos.cli.local"),
     "etcd-mesos-proxy": Executable("etcdmesos.cli.proxy"),
@@ -110,6 +119,7 @@ PURE_IF_NEED_BE = {"pyyaml"}
 
 OLD_NAMES = "etcdmesos.released_names"
 MANUAL = "etcdmesos.docs"
+CHARTS = "etcdmesos.statecharts"
 
 
 def main() -> int:
@@ -123,6 +133,7 @@ def main() -> int:
             parser.error(f"no executable {name!r}: there are {', '.join(EXECUTABLES)}")
     try:
         with one_at_a_time("bin"):
+            write_version()
             names = arguments.names or EXECUTABLES
             if arguments.if_changed:
                 build_if_changed(names, arguments.into)
@@ -148,15 +159,16 @@ def build_if_changed(names: Iterable[str], folder: Path) -> None:
 
 
 def build(name: str, executable: Executable, folder: Path) -> None:
-    modules = reached_from(executable.entry)
+    modules = reached_from(executable.entry, executable.empty_modules)
     distributions = needed_by(modules)
     if intruders := sorted(executable.forbidden & distributions.keys()):
         raise Refused(f"{name} must do without {', '.join(intruders)}: see who imports it")
     content: dict[str, bytes] = {}
     for module, path in modules.items():
-        content[archive_path(module, path)] = path.read_bytes()
+        is_empty = module in executable.empty_modules
+        content[archive_path(module, path)] = b"" if is_empty else path.read_bytes()
         if path.name == "__init__.py":
-            content |= data_beside(module, path.parent)
+            content |= data_beside(module, path.parent, executable.charts)
     native: dict[str, Path] = {}
     for distribution in distributions.values():
         content |= content_of(distribution)
@@ -194,7 +206,7 @@ def failure_on_an_agent(program: Path) -> str:
 # --- our own modules
 
 
-def reached_from(entry: str) -> dict[str, Path]:
+def reached_from(entry: str, empty_modules: Container[str] = ()) -> dict[str, Path]:
     """Our modules that importing `entry` may import, now or later, and their files."""
     reached: dict[str, Path] = {}
     waiting = [entry]
@@ -203,6 +215,8 @@ def reached_from(entry: str) -> dict[str, Path]:
         if module in reached or (path := file_of(module)) is None:
             continue
         reached[module] = path
+        if module in empty_modules:
+            continue
         package, _, _ = module.rpartition(".")
         waiting += [package, *(name for name in imports(module, path) if is_ours(name))]
     if entry not in reached:
@@ -266,10 +280,10 @@ def archive_path(module: str, path: Path) -> str:
     return f"{base}/__init__.py" if path.name == "__init__.py" else f"{base}.py"
 
 
-def data_beside(package: str, folder: Path) -> dict[str, bytes]:
+def data_beside(package: str, folder: Path, charts: str) -> dict[str, bytes]:
     """Return the data files of a package: charts, pages, or the manual with its folders."""
     base = package.replace(".", "/")
-    paths = folder.rglob("*") if package == MANUAL else folder.iterdir()
+    paths = folder.glob({MANUAL: "**/*", CHARTS: charts}.get(package, "*"))
     return {
         f"{base}/{path.relative_to(folder)}": (
             as_json(path) if path.suffix == ".yaml" else path.read_bytes()

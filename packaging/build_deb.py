@@ -5,13 +5,14 @@ No service starts by itself: each needs to be told first where Mesos and ZooKeep
 """
 
 import argparse
-import re
 import runpy
 import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+from versioning import write_version
 
 from steps import ROOT, Refused, run, say
 
@@ -71,7 +72,7 @@ def fill(tree: Path) -> None:
     put(ROOT / "LICENSE", tree / "usr/share/doc/etcd-mesos/copyright")
     (tree / "DEBIAN/conffiles").write_text("/etc/default/etcd-mesos\n")
     (tree / "DEBIAN/control").write_text(
-        CONTROL.format(version=version(), architecture=said("dpkg", "--print-architecture"))
+        CONTROL.format(version=write_version(), architecture=said("dpkg", "--print-architecture"))
     )
 
 
@@ -79,12 +80,6 @@ def put(source: Path, target: Path, mode: int = 0o644) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(source, target)
     target.chmod(mode)
-
-
-def version() -> str:
-    found = re.search(r'^version = "(.+)"$', (ROOT / "pyproject.toml").read_text(), re.MULTILINE)
-    assert found is not None
-    return found[1]
 
 
 def said(*command: str) -> str:

@@ -3,10 +3,7 @@
 import ast
 import importlib
 import re
-import tomllib
 from pathlib import Path
-
-import etcdmesos
 
 ROOT = Path(__file__).parents[2]
 
@@ -36,8 +33,3 @@ def test_the_examples_import_only_public_names():
     ours = {pair for pair in imported if re.match(r"etcdmesos\.(?!errors$)", pair[0])}
     assert ("etcdmesos.daemons.scheduler", "Scheduler") in ours
     assert ours - public_names() == set()
-
-
-def test_the_package_has_its_version():
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    assert etcdmesos.__version__ == project["version"]

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.version import VERSION
 from tests import real_mesos
 from tests.charts.test_refusals import GOOD
 from tests.end_to_end.stand import processes_below
@@ -38,6 +39,13 @@ def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def wheel(dist: Path) -> Iterator[zipfile.ZipFile]:
     with zipfile.ZipFile(next(dist.glob("etcd_mesos-*.whl"))) as archive:
         yield archive
+
+
+def test_all_files_have_the_version_of_the_checkout(dist: Path, wheel: zipfile.ZipFile) -> None:
+    """The wheels are built from the sdist, where git cannot be asked."""
+    versions = [file.name.removesuffix(".tar.gz").split("-")[1] for file in dist.iterdir()]
+    assert versions == [VERSION] * 3
+    assert f'"{VERSION}"' in wheel.read("etcdmesos/_version.py").decode()
 
 
 def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> None:

@@ -11,13 +11,15 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import tomllib
 import zipfile
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+
+from etcdmesos import __version__
+from etcdmesos.version import SERIES
 
 ROOT = Path(__file__).parents[2]
 NAMES = [
@@ -106,10 +108,9 @@ def test_it_runs_in_a_bare_environment_and_leaves_nothing_behind(name: str, tmp_
 
 @pytest.mark.parametrize("name", NAMES)
 def test_it_says_its_version(name: str, tmp_path: Path) -> None:
-    """Though an executable holds no distribution that could be asked."""
-    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    expected = SERIES if name == "etcd-mesos-executor" else __version__
     answer = run_bare(executable(name), "-version", home=tmp_path)
-    assert (answer.returncode, answer.stdout) == (0, f"{name} {declared}\n")
+    assert (answer.returncode, answer.stdout) == (0, f"{name} {expected}\n")
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -187,13 +188,29 @@ def test_the_scheduler_has_uplot_and_no_executable_has_the_screenshot() -> None:
             assert {"uplot.min.js", "uplot.min.css", "uplot.LICENSE.md"} <= files
 
 
-def test_the_same_content_gives_the_same_bytes(tmp_path: Path) -> None:
-    """Agents and the scheduler know an executor by the hash of its archive."""
+def test_the_same_executor_code_gives_the_same_bytes(tmp_path: Path) -> None:
+    """Members need a rollout if the hash differs.  Here, only the version and the scheduler do."""
+    tree = tmp_path / "tree"
+    for name in ("compat", "etcdmesos", "packaging"):
+        shutil.copytree(ROOT / name, tree / name, ignore=shutil.ignore_patterns("__pycache__"))
+    (tree / ".cache").mkdir()
+    (tree / ".cache/python").symlink_to(ROOT / ".cache/python")
+    for name, line in {
+        "cli/flag_names.py": "OF_ANY_PROGRAM += ('new-flag',)",
+        "cluster/controller.py": "NEW = 1",
+        "released_names.py": "NEW = 1",
+        "statecharts/cluster.md": "A new sentence.",
+        "statecharts/cluster.yaml": "new: 1",
+        "_version.py": "VERSION = '0.2.99999'",
+    }.items():
+        with (tree / "etcdmesos" / name).open("a") as file:
+            print(line, file=file)
+    (tree / "PKG-INFO").touch()  # an sdist keeps its version
     subprocess.run(
-        [sys.executable, BUILD, "etcd-mesos-executor", "--into", tmp_path],
+        [sys.executable, "packaging/build_bin.py", "etcd-mesos-executor", "--into", tmp_path],
+        cwd=tree,
         env=dict(os.environ, PYTHONHASHSEED="7", TZ="UTC+7"),
         check=True,
-        capture_output=True,
     )
     again = tmp_path / "etcd-mesos-executor"
     assert again.read_bytes() == executable("etcd-mesos-executor").read_bytes()

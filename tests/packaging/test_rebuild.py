@@ -22,6 +22,7 @@ PACKAGES = Path(".venv", Path(sysconfig.get_path("purelib")).relative_to(sys.pre
 
 FILES = {
     "etcdmesos/__init__.py": "",
+    "etcdmesos/version.py": "SERIES = '0.2'",
     "etcdmesos/cli/__init__.py": "",
     "etcdmesos/cli/executor.py": "import colorsys, thing, zlib\ndef main(): 'version one'\n",
     "etcdmesos/cli/page.md": "a page that the executable bundles",

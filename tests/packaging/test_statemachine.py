@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.version import SERIES
+
 ROOT = Path(__file__).parents[2]
 FOLDER = "packaging/statemachine"
 MAIN = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -113,7 +115,7 @@ def test_one_line_installs_it_from_git(repository: Path, constraints: Path, tmp_
         # For transitions and cattrs.
         *("six", "typing_extensions"),
     }
-    about = site / f"etcd_mesos_statemachine-{MAIN['project']['version']}.dist-info"
+    about = site / f"etcd_mesos_statemachine-{SERIES}.1.dist-info"  # the repository has one commit
     assert (about / "licenses" / "LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
     assert (site / "etcdmesos" / "py.typed").is_file()
     modules = modules_in(site, "etcdmesos")

@@ -11,11 +11,13 @@ import pytest
 
 from etcdmesos import old_names, released_names
 from etcdmesos.cluster.controller import Controller
+from etcdmesos.executor import released_names as executor_names
 from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.step import TimerFired
 from tests.cluster import make
 
 ROOT = Path(__file__).resolve().parents[2]
+CHART_FUNCTIONS = {**released_names.CHART_FUNCTIONS, "executor": executor_names.CHART_FUNCTIONS}
 
 
 def old(module, name):
@@ -45,14 +47,14 @@ def test_every_value_that_nothing_has(place, name):
     assert unused.value == released_names.UNUSED[place][name]
 
 
-@pytest.mark.parametrize("chart", released_names.CHART_FUNCTIONS)
+@pytest.mark.parametrize("chart", CHART_FUNCTIONS)
 def test_a_variant_accepts_the_old_name_of_every_condition_and_action(chart):
     controller = old(f"etcdmesos.{chart}.controller", "Controller")()
     current = {*controller.chart.conditions, *controller.chart.actions}
-    for name, new in released_names.CHART_FUNCTIONS[chart].items():
+    for name, new in CHART_FUNCTIONS[chart].items():
         assert new in current
         assert name not in current
-    renamed = dict.fromkeys(released_names.CHART_FUNCTIONS[chart], lambda context: context)
+    renamed = dict.fromkeys(CHART_FUNCTIONS[chart], lambda context: context)
     with pytest.warns(DeprecationWarning, match="was renamed to"):
         controller.variant(**renamed)
 

@@ -1,0 +1,62 @@
+"""Maps the released names of the chart's conditions and actions to the current ones.
+
+The executor has its own table, so that a rename in another program needs no rollout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+CHART_FUNCTIONS: Mapping[str, str] = {
+    "add_how_it_ended": "append_exit_status",
+    "agent_given_up": "agent_lost",
+    "copy_ordered": "snapshot_work_requested",
+    "copy_over": "snapshot_work_finished",
+    "drop_refused": "drop_refused_update",
+    "etcd_gone": "etcd_stopped_and_data_idle",
+    "fail_crashes": "fail_after_crashes",
+    "hasten_kill": "shorten_grace_for_kill",
+    "hasten_shutdown": "shorten_grace_for_shutdown",
+    "held_fast": "hold_complete",
+    "last_word_heard": "final_update_acknowledged_or_timed_out",
+    "leave": "exit_executor",
+    "let_run": "end_hold",
+    "note_data_gone": "retire_member_without_data",
+    "note_disconnected": "handle_disconnected",
+    "note_drain": "mark_draining",
+    "note_exit": "handle_requested_exit",
+    "note_removed": "retire_removed_member",
+    "note_restored": "log_unneeded_seed",
+    "note_serving": "mark_serving",
+    "note_started": "handle_etcd_started",
+    "our_task": "kill_is_for_own_task",
+    "plan_answer": "plan_reseed_report",
+    "plan_cancel": "cancel_data_operation",
+    "plan_copy": "plan_snapshot_work",
+    "plan_last_word": "plan_final_update",
+    "plan_report": "plan_status_update",
+    "plan_sending": "send_due_update",
+    "plan_tool": "plan_tool_download",
+    "said_removed": "logged_own_removal",
+    "save_failed": "roll_back_record",
+    "seed_ordered": "seed_requested",
+    "seed_unwanted": "seed_cancelled",
+    "take_acknowledgement": "handle_update_acknowledged",
+    "take_backup_progress": "handle_backup_progress",
+    "take_backup_sent": "handle_backup_sent",
+    "take_extended": "handle_snapshot_extended",
+    "take_health": "handle_member_probed",
+    "take_key": "handle_key_made",
+    "take_log": "handle_log_read",
+    "take_log_search": "handle_log_searched",
+    "take_message": "handle_message",
+    "take_outcome": "handle_command_result",
+    "take_preparation": "handle_etcd_prepared",
+    "take_removed": "handle_kept_removed",
+    "take_saved": "handle_snapshot_saved",
+    "take_seed": "become_seed",
+    "take_subscription": "handle_subscribed",
+    "take_task": "accept_task",
+    "task_understood": "task_is_valid",
+    "unknown_kill": "ignore_unknown_kill",
+}
