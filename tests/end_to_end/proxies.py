@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.end_to_end.commands import execute
-from tests.end_to_end.stand import Daemon
+from tests.end_to_end.stand import BIN, Daemon
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENCE, binary, timeouts
 from tests.waiting import LIMIT, TimedOut
@@ -20,12 +20,12 @@ from tests.waiting import LIMIT, TimedOut
 class Proxy:
     """One proxy, and etcdctl through it."""
 
-    def __init__(self, master: str, version: str, *flags: str) -> None:
+    def __init__(self, master: str, version: str, *flags: str, executables: Path = BIN) -> None:
         self.address = f"127.0.0.1:{free_port()}"
         self.url = f"http://{self.address}"
         self._etcdctl = str(binary(version, "etcdctl"))
         self.daemon = Daemon(
-            "etcd-mesos-proxy",
+            str(executables / "etcd-mesos-proxy"),
             f"-master={master}",
             *(() if "-front=tcp" in flags else (f"-etcd-bin={binary(version)}",)),
             f"-listen-client-urls={self.url}",
@@ -68,9 +68,9 @@ class Proxy:
 
 
 @contextmanager
-def proxy(master: str, version: str, *flags: str) -> Iterator[Proxy]:
+def proxy(master: str, version: str, *flags: str, executables: Path = BIN) -> Iterator[Proxy]:
     """One that is ended at the end of the block."""
-    made = Proxy(master, version, *flags)
+    made = Proxy(master, version, *flags, executables=executables)
     try:
         yield made
     finally:

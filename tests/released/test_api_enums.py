@@ -13,7 +13,8 @@ from tests.released.api_enums import enums
 HERE = Path(__file__).parent
 
 
-@pytest.mark.parametrize("release", ["87afa97", "31c2569", "8a2d5d6"])  # 4a3379c has no /v1
+# 4a3379c has no /v1.
+@pytest.mark.parametrize("release", ["87afa97", "31c2569", "8a2d5d6", "a09f743"])
 def test_every_released_value_exists_or_has_an_upgrade_step(release):
     current = dict(enums(document(tuple(make.CONTROLLER.chart.definition.states))))
     _, _, steps = (

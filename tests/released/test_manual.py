@@ -2,12 +2,15 @@
 
 from pathlib import Path
 
+import pytest
+
 from etcdmesos.cli.ctl.manual import section
 
 
-def test_every_released_page_and_section_is_found():
+@pytest.mark.parametrize("release", ["8a2d5d6", "a09f743"])
+def test_every_released_page_and_section_is_found(release):
     """Each line of the file has a page and its anchors."""
-    lines = Path(__file__).with_name("manual-8a2d5d6.txt").read_text().splitlines()
+    lines = Path(__file__).with_name(f"manual-{release}.txt").read_text().splitlines()
     for page, *anchors in map(str.split, lines):
         assert section(page), page
         assert [anchor for anchor in anchors if not section(f"{page}#{anchor}")] == []

@@ -1,0 +1,97 @@
+"""Follows the upgrade page with pip, from the last release to this repository's last commit."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.version import VERSION
+from tests.age_keys import Key
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.commands import run
+from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.proxies import proxy
+from tests.end_to_end.restores import logged
+from tests.end_to_end.schedulers import stand
+from tests.end_to_end.stand import get, until
+from tests.end_to_end.writer import Writer
+
+ROOT = Path(__file__).parents[2]
+RELEASE = "a09f743"
+
+
+def pip(programs, *arguments):
+    """Run the pip in the folder `programs`, with the locked dependencies."""
+    locked = re.findall(r"^[a-z0-9-]+==[^\\\n]*", (ROOT / "requirements.lock").read_text(), re.M)
+    constraints = programs.with_name("constraints.txt")
+    constraints.write_text("\n".join(locked))
+    command = [programs / "pip", *arguments, "-qq", f"--constraint={constraints}"]
+    subprocess.run(command, cwd="/", check=True)
+
+
+@pytest.fixture
+def programs(tmp_path):
+    """The folder `bin` of an environment that has the release."""
+    if subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=ROOT).returncode != 0:
+        pytest.skip(f"needs commit {RELEASE}: run `git fetch --unshallow`")
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "opt"], check=True)
+    pip(tmp_path / "opt/bin", "install", "--no-compile", f"git+{ROOT.as_uri()}@{RELEASE}")
+    return tmp_path / "opt/bin"
+
+
+def assert_versions_agree(here, programs):
+    assert f"Version: {VERSION}\n" in run(programs / "pip", "show", "etcd-mesos")
+    assert run(programs / "etcd-mesos-scheduler", "-version").split()[1] == VERSION
+    assert f'build_info{{version="{VERSION}"}}' in get(here.scheduler.admin, "/metrics")[1]
+    assert f"version {VERSION}; no standby" in here.ctl("status")
+
+
+@pytest.mark.long
+@pytest.mark.real
+@pytest.mark.timeout(1800)
+def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(programs, tmp_path):
+    tls, key = Certificates.create(tmp_path / "tls"), Key.new()
+    backups = (
+        f"-backup-url=file://{tmp_path}/backups",
+        f"-backup-public-key={key.public}",
+        f"-backup-private-key-file={key.saved(tmp_path / 'key')}",
+    )
+    wheels = tmp_path / "wheels"
+    pip(programs, "wheel", f"--wheel-dir={wheels}", f"git+{ROOT.as_uri()}")
+    with stand(tmp_path) as mesos:
+        here = Cluster(mesos, *backups, tls=tls).start(executables=programs)
+        flags = ("-front=tcp", f"-cluster-name={here.name}", *tls.client_flags)
+        with (
+            proxy(mesos.master, here.version, *flags, executables=programs) as old_proxy,
+            Writer([old_proxy.url], rate=5, timeout=20) as writer,
+        ):
+            old_backup, old_etcds = here.back_up(), here.etcds()
+            assert "version 0.1.0" in here.ctl("status")
+
+            assert here.scheduler.daemon.end() == 0
+            pip(programs, "install", "--upgrade", "--no-index", f"-f{wheels}", "etcd-mesos")
+            here.start(executables=programs)
+            assert_versions_agree(here, programs)
+            assert here.etcds() == old_etcds
+            verify = ("backup", "verify", old_backup, backups[0], backups[2])
+            assert "is good" in here.ctl(*verify, f"-cluster-name={here.name}")
+            here.back_up()  # an old executor sends it to the new scheduler
+
+            here.ctl("rollout", "start", "-wait", seconds=600)
+            here.healthy()
+            assert set(here.etcds().values()).isdisjoint(old_etcds.values())
+            writer.wait_for(5)
+        with here.client() as client:
+            assert writer.missing(client) == []
+
+        last_write = max(writer.acknowledged)
+        until(lambda: logged(here) >= last_write.revision, "the change log has the last write")
+        here.lose()
+        here.ctl("restore", "-wait")
+        here.healthy()
+        with here.client() as client:
+            assert writer.missing(client) == []
+    stored = [*tmp_path.glob("backups/*/[!.]*.db"), *tmp_path.glob("backups/**/[!.]*.seg")]
+    assert {file.read_bytes()[:18] for file in stored} == {b"age-encryption.org"}
