@@ -76,7 +76,7 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
             assert_versions_agree(here, programs)
             assert here.etcds() == old_etcds
             verify = ("backup", "verify", old_backup, backups[0], backups[2])
-            assert "is good" in here.ctl(*verify, f"-cluster-name={here.name}")
+            assert "complete and undamaged" in here.ctl(*verify, f"-cluster-name={here.name}")
             here.back_up()  # an old executor sends it to the new scheduler
 
             here.ctl("rollout", "start", "-wait", seconds=600)
