@@ -97,7 +97,8 @@ class GrayWatch:
         """Return whether the scheduler lacks the user that it needs to read the commit index."""
         world = self._world
         may_read = world.options.etcd_user or world.etcd.tells_everybody
-        return bool(leader.raft.state.users) and not may_read
+        guarded = world.etcd.version_of(leader).guards_its_status
+        return bool(leader.raft.state.users) and guarded and not may_read
 
     def _measure_disks(self, leader: EtcdProcess, voters: list[EtcdProcess]) -> None:
         """Count for how long no voter has had a fault, except for a delay that all disks share."""
