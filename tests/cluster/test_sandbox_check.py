@@ -82,3 +82,27 @@ def test_a_task_looks_for_the_data_if_quorum_is_lost_during_the_removal():
 def test_the_sandbox_of_a_leader_or_of_a_member_with_a_volume_is_not_listed():
     assert not listings(after_exit("etcd-1"))
     assert not listings(after_exit(options="role=etcd volume=512"))
+
+
+def after_inherited_launch() -> Stage:
+    """Return a bootstrap whose tasks a new scheduler finds gone, without a saved start."""
+    stage = Stage()
+    stage.play("given launched\nagents-list-sandboxes\nstart\nrecord stored\nsubscribed fw-1")
+    stage.play("state\ngone etcd-1 etcd-2 etcd-3 reconciled\netcd\ntick 10")
+    stage.asked.clear()
+    return stage
+
+
+def test_a_bootstrap_is_kept_if_the_last_sandbox_to_be_listed_has_data():
+    stage = after_inherited_launch()
+    stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10\nsandbox etcd-3 data stderr")
+    stage.play("tick 3\noffers a b c d e f")
+    assert actions(stage) == ["launch etcd-1-2", "launch etcd-2-2", "launch etcd-3-2"]
+
+
+@pytest.mark.parametrize("last_answer", ["sandbox etcd-3 stderr", "tick 30"])
+def test_a_bootstrap_is_retried_if_no_agent_shows_data(last_answer):
+    stage = after_inherited_launch()
+    stage.play(f"sandbox etcd-1 stderr\nsandbox etcd-2\n{last_answer}")
+    stage.play("tick 3\noffers a b c d e f")
+    assert actions(stage) == ["launch etcd-4-1", "launch etcd-5-1", "launch etcd-6-1"]

@@ -277,18 +277,53 @@ def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_si
     assert_restarted_with_every_write(world)
 
 
-@pytest.mark.parametrize(("volume_size", "step"), [(512.0, b"launching"), (0.0, b"joining")])
-def test_a_record_from_the_bootstrap_keeps_data_whose_tasks_are_forgotten(volume_size, step):
-    """A new master lists no earlier task.  Only a volume, or one saved start, shows the launch."""
-    world = on_volumes(volume_size=volume_size)
-    launched = next(n for n, old in enumerate(world.records.history) if step in old.znode.data)
+def after_all_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) -> World:
+    """A new master lists no earlier task, and a rebooted agent shows no earlier sandbox."""
+    world = on_volumes(**options)
+    hosts = member_hosts(world)
     world.operator.pause(600)
     world.run(5.0)
     for executor in tuple(world.executors.running):
         executor.kill()
     world.run(10.0)
-    world.inject(MasterFailsOver(pick=0, seconds=1.0))
+    if reboot:
+        for host in hosts:
+            world.mesos.power_off(host)
+            world.mesos.power_on(host)
+    if new_master:
+        world.inject(MasterFailsOver(pick=0, seconds=1.0))
     world.run(60.0)
-    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
+    return world
+
+
+def roll_back_to(world: World, step: bytes) -> None:
+    first = next(n for n, old in enumerate(world.records.history) if step in old.znode.data)
+    world.inject(RecordRolledBack(pick=first, seconds=0.0))
     world.run(5.0)
+
+
+@pytest.mark.parametrize(
+    ("volume_size", "step", "new_master", "reboot"),
+    [
+        pytest.param(512.0, b"launching", True, True, id="volume"),
+        pytest.param(0.0, b"joining", True, True, id="saved start"),
+        pytest.param(0.0, b"launching", True, False, id="listed sandbox"),
+        pytest.param(0.0, b"launching", False, True, id="completed task"),
+    ],
+)
+def test_a_record_from_the_bootstrap_keeps_data_whose_tasks_are_forgotten(
+    volume_size: float, step: bytes, new_master: bool, reboot: bool
+) -> None:
+    """Each case is named after the only evidence that the members were launched."""
+    world = after_all_tasks_exited(volume_size=volume_size, new_master=new_master, reboot=reboot)
+    roll_back_to(world, step)
     assert_restarted_with_every_write(world)
+
+
+def test_deleting_the_record_prevents_an_empty_cluster_when_mesos_shows_no_data() -> None:
+    world = after_all_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
+    world.records.restore(None)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(90.0)
+    assert "the record cannot be rebuilt" in status(world)
+    assert not by_name(world)

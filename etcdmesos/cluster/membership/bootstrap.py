@@ -17,6 +17,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.member_steps import advance_member
+from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
 from etcdmesos.cluster.placement.offered import (
     count_placeable_members,
     excluded_agent_reasons,
@@ -27,6 +28,7 @@ from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.missing_data import sandbox_shows_data
 from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
@@ -70,15 +72,20 @@ def plan_bootstrap(context: Context) -> Context:
         return context.update(start_attempt_since=extended_since).wake_by(
             context.now + settings.watch_gap
         )
-    master_state_unread = context.model.mesos.master_state is None
-    if reason and context.model.start_attempt_inherited and master_state_unread:
+    if reason and context.model.start_attempt_inherited:
         # An earlier scheduler began this attempt, so the record may be an old copy from before the
-        # cluster served.  The master would then list later tasks of these members, so ask it first.
-        return poll_master_state(context, needed=True)
+        # cluster served.  The master would then list later tasks of these members, or their agents
+        # would show data, so ask them first.
+        if context.model.mesos.master_state is None:
+            return poll_master_state(context, needed=True)
+        context, must_wait = check_sandboxes_of_gone_tasks(context)
+        if must_wait:
+            return context
     if reason:
         return _abandon_attempt(context, reason)
     all_exited_unobserved = all(_exited_unobserved(context.model, member) for member in members)
-    if context.now < deadline and not all_exited_unobserved:
+    outcome_is_known = all_exited_unobserved and _quorum_may_have_served(context.model)
+    if context.now < deadline and not outcome_is_known:
         return context.wake_by(deadline)
     if _has_quorum_left(context.model):
         return context
@@ -259,7 +266,7 @@ def reason_to_abandon_bootstrap(model: Model, now: float) -> Reason | None:
     if not record.members or record.served:
         return None
     size = len(record.members)
-    if sum(_may_have_served_unobserved(model, m) for m in record.members) >= quorum(size):
+    if _quorum_may_have_served(model):
         return None
     if all(model.has_exited(m) for m in record.members):
         return Reason(Code.ALL_MEMBERS_DIED)
@@ -287,6 +294,12 @@ def _has_quorum_left(model: Model) -> bool:
     return model.record.served or len(remaining) >= quorum(len(members))
 
 
+def _quorum_may_have_served(model: Model) -> bool:
+    """Return whether a quorum may have served clients without this scheduler seeing it."""
+    members = model.record.members
+    return sum(_may_have_served_unobserved(model, m) for m in members) >= quorum(len(members))
+
+
 def _may_have_served_unobserved(model: Model, member: Member) -> bool:
     """Return whether `member` may have served clients without this scheduler seeing it."""
     # A status without a UUID comes from the master, which does not know what etcd has done.
@@ -295,9 +308,7 @@ def _may_have_served_unobserved(model: Model, member: Member) -> bool:
     if has_started:
         may_have_kept_running = not master_states.isdisjoint({*MAY_RUN, TaskState.GONE})
         return may_have_kept_running or _exited_unobserved(model, member)
-    executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in statuses(model, member))
-    may_have_data = member.volume or executor_ran or _started_task_is_gone(model)
-    if may_have_data and _exited_unobserved(model, member):
+    if _exited_unobserved(model, member) and _may_have_left_data(model, member):
         # A record that was rolled back does not show that the member started.  Only its disk can.
         return True
     # An earlier scheduler may have died before it saved the start.  But if the agent is reachable
@@ -311,14 +322,23 @@ def _exited_unobserved(model: Model, member: Member) -> bool:
     That happens in a power cut.  The member may have data even so, because etcd accepts writes a
     moment before its executor reports that it serves.
     """
-    may_have_launched = _volume_exists(model, member) or _started_task_is_gone(model)
     return model.start_attempt_inherited and any(
         status.failure_reported_by_agent
-        or status.state is TaskState.GONE_BY_OPERATOR
-        or (status.state is TaskState.GONE and may_have_launched)
+        or status.state in (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
         or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
         for status in statuses(model, member)
     )
+
+
+def _may_have_left_data(model: Model, member: Member) -> bool:
+    """Return whether `member` may have data, although it has exited without a saved start."""
+    if _started_task_is_gone(model):
+        return True
+    task_statuses = tuple(statuses(model, member))
+    if any(s.state is TaskState.GONE for s in task_statuses):
+        return _volume_exists(model, member)  # A launch that was lost is also reported as gone.
+    executor_ran = any(s.reason == "REASON_EXECUTOR_TERMINATED" for s in task_statuses)
+    return bool(member.volume) or executor_ran
 
 
 def _started_task_is_gone(model: Model) -> bool:
@@ -326,8 +346,26 @@ def _started_task_is_gone(model: Model) -> bool:
 
     Mesos may then have forgotten the others too, so TASK_GONE does not prove that they never ran.
     """
-    started = (m for m in model.record.members if m.step in (Step.JOINING, Step.VOTER))
+    started = (
+        m
+        for m in model.record.members
+        if m.step in (Step.JOINING, Step.VOTER)
+        or sandbox_shows_data(model, m)
+        or _master_lists_exit(model, m)
+    )
     return any(status.state is TaskState.GONE for m in started for status in statuses(model, m))
+
+
+def _master_lists_exit(model: Model, member: Member) -> bool:
+    """Return whether the master's completed tasks show that a task of `member` has run."""
+    frameworks = model.mesos.master_state.frameworks if model.mesos.master_state is not None else ()
+    task_ids = {task.id for task in member.tasks}
+    return any(
+        task.id in task_ids and task.state in (TaskState.FAILED, TaskState.KILLED)
+        for framework in frameworks
+        if framework.id == model.record.framework_id
+        for task in framework.completed
+    )
 
 
 def _volume_exists(model: Model, member: Member) -> bool:

@@ -1,11 +1,15 @@
 """This planner asks an agent whether the sandbox of an exited member still has its data.
 
-That saves a launch which would only find that the data is gone.  The answer decides only between a
+That saves a launch which would only find that the data is gone.  The answer decides between a
 restart and a replacement while the other members serve.  It is never saved, and a reseed or restore
 never relies on it.  Without a clear and prompt answer, the member is launched to look for itself.
+
+A listing can also show that a bootstrap has run, when neither the record nor the master knows that.
 """
 
 from __future__ import annotations
+
+from typing import Any
 
 from attrs import evolve
 
@@ -16,12 +20,16 @@ from etcdmesos.cluster.queries.own_data import quorum_missing
 from etcdmesos.cluster.state.commands import Command, ListSandbox
 from etcdmesos.cluster.state.events import SandboxListed
 from etcdmesos.cluster.state.model import Context, Model, SandboxCheck
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import Member, RecordedTask
+from etcdmesos.mesos.master_state import virtual_sandbox_path
+from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.sandbox import lacks_data
 from etcdmesos.statemachine.context import event_of
 
 TIMEOUT_SECONDS = 1.0
 """A check delays a restart by at most this long."""
+BOOTSTRAP_TIMEOUT_SECONDS = 30.0
+"""The retry of a bootstrap waits longer, because it would abandon any data that was not seen."""
 
 
 def check_sandbox(context: Context, member: Member) -> Context:
@@ -29,18 +37,42 @@ def check_sandbox(context: Context, member: Member) -> Context:
     model = context.model
     now = context.now
     if sandbox_check_of(model, member) is None and _should_check(model, member, now):
-        task = member.tasks[-1]
-        checks = {
-            task_id: check
-            for task_id, check in model.sandbox_checks.items()
-            if model.record.member_of_task(task_id) is not None
-        }
-        checks[task.id] = SandboxCheck(asked_at=now, wait_until=now + TIMEOUT_SECONDS)
-        context = context.update(sandbox_checks=checks).emit(
-            ListSandbox(task_id=task.id, agent_id=task.agent_id, path=member.sandbox)
-        )
+        context = _request_listing(context, member.tasks[-1], member.sandbox, TIMEOUT_SECONDS)
     deadline = sandbox_check_deadline(context.model, member, now)
     return context if deadline is None else context.wake_by(deadline)
+
+
+def check_sandboxes_of_gone_tasks(context: Context) -> tuple[Context, bool]:
+    """List the sandbox of each gone task of a bootstrap, and return whether to wait for answers."""
+    model = context.model
+    tasks = (task for member in model.record.members if not member.volume for task in member.tasks)
+    must_wait = False
+    for task in tasks:
+        status = model.tasks.get(task.id)
+        if status is None or status.state is not TaskState.GONE:
+            continue
+        if task.id not in model.sandbox_checks:
+            path = virtual_sandbox_path(model.record.framework_id, task.executor_id)
+            context = _request_listing(context, task, path, BOOTSTRAP_TIMEOUT_SECONDS)
+        check = context.model.sandbox_checks[task.id]
+        if check.missed_at is None and context.now < check.wait_until:
+            context = context.wake_by(check.wait_until)
+            must_wait = True
+    return context, must_wait
+
+
+def _request_listing(context: Context, task: RecordedTask, path: str, timeout: float) -> Context:
+    """Ask the agent of `task` to list `path`, and drop the checks of former tasks."""
+    model = context.model
+    checks = {
+        task_id: check
+        for task_id, check in model.sandbox_checks.items()
+        if model.record.member_of_task(task_id) is not None
+    }
+    checks[task.id] = SandboxCheck(asked_at=context.now, wait_until=context.now + timeout)
+    return context.update(sandbox_checks=checks).emit(
+        ListSandbox(task_id=task.id, agent_id=task.agent_id, path=path)
+    )
 
 
 def _should_check(model: Model, member: Member, now: float) -> bool:
@@ -64,7 +96,8 @@ def handle_sandbox_listed(context: Context) -> Context:
     """Allow the restart, or else note that the data is missing and test the quorum at once."""
     event = event_of(context, SandboxListed)
     if not lacks_data(event.entries):
-        return _update_check(context, event.task_id, wait_until=context.now)
+        found = bool(event.entries)
+        return _update_check(context, event.task_id, wait_until=context.now, found=found)
     context = _update_check(context, event.task_id, missed_at=context.now)
     return context.update(write_probe=evolve(context.model.write_probe, next_probe_at=context.now))
 
@@ -75,7 +108,7 @@ def handle_sandbox_not_listed(context: Context, command: Command) -> Context:
     return _update_check(context, command.task_id, wait_until=context.now)
 
 
-def _update_check(context: Context, task_id: str, **changes: float) -> Context:
+def _update_check(context: Context, task_id: str, **changes: Any) -> Context:
     """Replace these fields of the task's check, unless it has been dropped."""
     checks = context.model.sandbox_checks
     if task_id not in checks:

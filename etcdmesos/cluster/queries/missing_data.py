@@ -52,6 +52,12 @@ def sandbox_check_of(model: Model, member: Member) -> SandboxCheck | None:
     return model.sandbox_checks.get(member.tasks[-1].id)
 
 
+def sandbox_shows_data(model: Model, member: Member) -> bool:
+    """Return whether the agent has listed data in the sandbox of a task of `member`."""
+    checks = (model.sandbox_checks.get(task.id) for task in member.tasks)
+    return any(check is not None and check.found for check in checks)
+
+
 def lost_data_while_others_serve(model: Model, member: Member, now: float) -> bool:
     """Return whether the agent has just shown no data, and a quorum has committed a write since.
 

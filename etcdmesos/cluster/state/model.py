@@ -277,9 +277,11 @@ class SandboxCheck:
 
     asked_at: float
     wait_until: float
-    """Until when the member's restart waits for the result."""
+    """Until when the member's restart, or the retry of a bootstrap, waits for the result."""
     missed_at: float | None = None
     """When the listing showed that the data is missing, or None if it has not."""
+    found: bool = False
+    """Whether the listing showed data, or where it was moved."""
 
 
 @frozen(kw_only=True)

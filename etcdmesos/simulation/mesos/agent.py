@@ -16,6 +16,7 @@ from etcdmesos.local_mesos.model.messages import ExitedExecutor
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.resources import Tagged, volume_of
 from etcdmesos.local_mesos.model.tasks import Executor, Task
+from etcdmesos.mesos.master_state import virtual_sandbox_path
 from etcdmesos.protocol.sandbox import MOVED_FILE
 from etcdmesos.simulation.channel import Channels, End
 from etcdmesos.simulation.hosts import Host
@@ -164,7 +165,9 @@ class Agent(agent.Agent):
 
         An agent does not show deleted sandboxes, or those of tasks that exited before it started.
         """
-        executors = (*self._disk.executors.values(), *self._disk.ended)
+        executors = (*self._disk.ended, *self._disk.executors.values())
+        latest = {virtual_sandbox_path(e.framework_id, e.executor_id): e.sandbox for e in executors}
+        sandbox = latest.get(sandbox, sandbox)
         disk = self._disk.host.disk
         attached = {executor.sandbox for executor in executors} - self._detached - disk.orphaned
         if sandbox not in attached:
