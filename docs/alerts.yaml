@@ -9,6 +9,16 @@
 groups:
   - name: etcd-mesos
     rules:
+      # The alerts need these two recording rules.
+      # If a target has its own label `role`, Prometheus renames the scheduler's label to `exported_role`.
+      - record: instance_role:etcd_mesos_role:max
+        expr: max by (job, instance, role) (label_replace(etcd_mesos_role, "role", "$1", "exported_role", "(.+)"))
+      # A target that leaves service discovery has no series, not even `up`, so its job is remembered for a day.
+      - record: job:etcd_mesos_role:leaders
+        expr: sum by (job) (instance_role:etcd_mesos_role:max{role="leader"})
+          or 0 * max by (job) (last_over_time(etcd_mesos_role[1d]))
+          or max by (job) (last_over_time(up{job=~"etcd-.*",job!~".*-members|etcd-.+-proxies"}[1d])) == 0
+
       # Clients cannot write.
       - alert: EtcdClusterDoesNotServe
         expr: max by (job) (etcd_mesos_verdict{verdict="down"}) == 1
@@ -72,19 +82,37 @@ groups:
           action: "read `etcd-mesos-ctl incidents`, tell the cluster's users, then run `etcd-mesos-ctl acknowledge`.
             Runbook: `etcd-mesos-ctl explain EtcdDataMayBeMissing`"
           runbook_url: docs/guide/runbooks.md#etcddatamaybemissing
+      # A scheduler that is active for a moment would restart `for`, so 150 s out of 6 minutes count too.
       - alert: EtcdNobodyActs
-        expr: sum by (job) (etcd_mesos_role{role="leader"}) == 0
-          or sum by (job) (up{job=~"etcd-.*",job!~".*-members|etcd-.+-proxies"}) == 0
+        expr: max by (job) (job:etcd_mesos_role:leaders) == 0
+          or count_over_time((job:etcd_mesos_role:leaders == 0)[6m:15s]) * 15 >= 150
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: no scheduler is active, so the change log has stopped, and so have backups and repairs; etcd may still serve"
-          action: "check that the schedulers and ZooKeeper are running.
+          action: "check that the schedulers and ZooKeeper are running, and that Prometheus lists the schedulers.
             Runbook: `etcd-mesos-ctl explain EtcdNobodyActs`"
           runbook_url: docs/guide/runbooks.md#etcdnobodyacts
+      # This counts new processes that have ended, and targets that left without ever responding.
+      # It counts by job, because a restart may change `instance`.  A rolling restart ends old processes.
+      # A second rolling restart ends a new process for each target, so that many are allowed.
+      - alert: EtcdSchedulerCrashLooping
+        expr: count by (job) (
+            (last_over_time(count_values by (job, instance)
+                ("started", process_start_time_seconds{job=~"etcd-.*"} > time() - 300)[10m:15s])
+              unless count_values by (job, instance) ("started", process_start_time_seconds{job=~"etcd-.*"}))
+            or (max_over_time(up{job=~"etcd-.*"}[10m]) == 0 unless up{job=~"etcd-.*"})
+          ) > clamp_min(max_over_time(count by (job) (up{job=~"etcd-.*"})[10m:15s]), 2)
+          and job:etcd_mesos_role:leaders
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: a scheduler keeps restarting, so backups, repairs or a takeover may fail"
+          action: "read the schedulers' logs to see why it exits.
+            Runbook: `etcd-mesos-ctl explain EtcdSchedulerCrashLooping`"
+          runbook_url: docs/guide/runbooks.md#etcdschedulercrashlooping
       - alert: EtcdVerdictUnknown
         expr: max by (job) (etcd_mesos_verdict{verdict="unknown"}
-          and on (job, instance) etcd_mesos_role{role="leader"} == 1) == 1
+          and on (job, instance) instance_role:etcd_mesos_role:max{role="leader"} == 1) == 1
         for: 5m
         labels: {severity: page}
         annotations:
@@ -133,8 +161,8 @@ groups:
 
       # Tickets.
       - alert: EtcdNoStandby
-        expr: sum by (job) (etcd_mesos_role{role="standby"}) == 0
-          and sum by (job) (etcd_mesos_role{role="leader"}) == 1
+        expr: sum by (job) (instance_role:etcd_mesos_role:max{role="standby"}) == 0
+          and sum by (job) (instance_role:etcd_mesos_role:max{role="leader"}) == 1
           and count by (job) (up) > 1
         for: 5m
         labels: {severity: ticket}
@@ -192,7 +220,7 @@ groups:
           runbook_url: docs/guide/runbooks.md#etcdnotcomplete
       - alert: EtcdSchedulerRecovering
         expr: max by (job) (etcd_mesos_phase{phase="recovering"}
-          and on (job, instance) etcd_mesos_role{role="leader"} == 1) == 1
+          and on (job, instance) instance_role:etcd_mesos_role:max{role="leader"} == 1) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -201,7 +229,7 @@ groups:
             Runbook: `etcd-mesos-ctl explain EtcdSchedulerRecovering`"
           runbook_url: docs/guide/runbooks.md#etcdschedulerrecovering
       - alert: EtcdSeveralSchedulersActive
-        expr: sum by (job) (etcd_mesos_role{role="leader"}) > 1
+        expr: sum by (job) (instance_role:etcd_mesos_role:max{role="leader"}) > 1
         for: 2m
         labels: {severity: ticket}
         annotations:

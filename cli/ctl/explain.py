@@ -129,6 +129,8 @@ def _alerts() -> Iterator[Entry]:
     summaries = defaultdict(list)
     for group in load(read("alerts.yaml"), "alerts.yaml")["groups"]:
         for rule in group["rules"]:
+            if "record" in rule:
+                continue
             annotations = rule["annotations"]
             meaning = annotations["summary"].removeprefix("{{ $labels.job }}: ")
             address = annotations["runbook_url"]

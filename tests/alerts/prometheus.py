@@ -31,12 +31,16 @@ def metrics_page(model: Model, now: float, *proxies: SeenProxy) -> str:
 class Job:
     """A job has the scrapes of one cluster's schedulers."""
 
-    scrapes: Mapping[str, Sequence[str]]
-    """Each instance has one page for each interval.  The page is "" if the scrape failed."""
+    scrapes: Mapping[str, Sequence[str | None]]
+    """Each instance has one page for each interval.
+
+    The page is "" if the scrape failed, and None if service discovery did not list the instance.
+    """
     start: float
     """The first scrape has this Unix time."""
     interval: int
     name: str = "etcd-shop"
+    target_labels: Mapping[str, str] = {}
 
     @classmethod
     def unchanging(cls, page: str, start: float | None = None, minutes: int = 6) -> Job:
@@ -52,9 +56,12 @@ class Job:
         """Yield the series as Prometheus stores them.  One that a scrape lacks becomes stale."""
         for instance, pages in self.scrapes.items():
             values = defaultdict(dict)
+            target = {"job": self.name, "instance": instance, **self.target_labels}
             for index, page in enumerate(pages):
+                if page is None:
+                    continue
                 for name, labels, value in self._samples(page):
-                    series = name + _labels({**labels, "job": self.name, "instance": instance})
+                    series = name + _labels(_with_target_labels(labels, target))
                     values[series][index] = f"{value:f}"
             for series, by_index in values.items():
                 row = (by_index.get(index, "stale") for index in range(len(pages)))
@@ -67,6 +74,12 @@ class Job:
             offset = self.start if family.name.endswith("_timestamp_seconds") else 0.0
             for sample in family.samples:
                 yield sample.name, sample.labels, sample.value - offset
+
+
+def _with_target_labels(labels: Mapping[str, str], target: Mapping[str, str]) -> dict[str, str]:
+    """Merge the labels as Prometheus does by default: the target wins a conflict."""
+    renamed = {f"exported_{name}": value for name, value in labels.items() if name in target}
+    return {**labels, **renamed, **target}
 
 
 def _labels(labels: Mapping[str, str]) -> str:

@@ -5,16 +5,17 @@ from __future__ import annotations
 import json
 
 import pytest
-import yaml
 from attrs import evolve
 
 from etcdmesos.cluster.state.availability import State
 from tests.adapters.http.test_metrics import PHASES
 from tests.alerts.cases import CASES, shows
-from tests.alerts.prometheus import RULE_FILE, assert_alerts, assert_result, promtool
+from tests.alerts.prometheus import RULE_FILE, Job, assert_alerts, assert_result, promtool
 from tests.alerts.proxy_cases import PROXY_CASES
+from tests.alerts.restart_cases import RESTART_CASES, scrape_timelines
+from tests.docs.test_runbooks import rules
 
-RULES = yaml.safe_load(RULE_FILE.read_text())["groups"][0]["rules"]
+RULES = rules()
 SEVERAL_ACTIVE = "EtcdSeveralSchedulersActive"
 
 
@@ -38,6 +39,52 @@ def test_proxies_raise_only_their_own_alerts(name):
     assert_alerts(case.scrape(), schedulers, pages=case.pages, tickets=case.tickets)
 
 
+@pytest.mark.parametrize("changing_instance", [False, True], ids=["fixed", "changing"])
+@pytest.mark.parametrize("name", RESTART_CASES)
+def test_crashes_page_within_ten_minutes_and_planned_restarts_do_not(name, changing_instance):
+    case = RESTART_CASES[name]
+    job = scrape_timelines(*case.timelines, changing_instance=changing_instance)
+    other = evolve(scrape_timelines("AAA.S", "S.SSA"), name="etcd-blog")
+    assert_alerts(job, other, pages=case.pages, tickets=case.tickets)
+
+
+def test_schedulers_serve_the_start_time_that_reveals_a_restart():
+    for pages in CASES["takeover"].scrape().scrapes.values():
+        assert "\nprocess_start_time_seconds " in pages[0]
+
+
+def test_a_standby_that_keeps_changing_its_address_without_responding_pages():
+    job = scrape_timelines("A", "S" + " ." * 10, changing_instance=True)
+    assert_alerts(job, pages="EtcdSchedulerCrashLooping")
+
+
+@pytest.mark.parametrize("name", ["etcd-shop-members", "etcd-shop-proxies", "etcd-other", "web"])
+def test_other_programs_may_restart_and_leave(name):
+    pages = [f"process_start_time_seconds {30 * index}" for index in range(10)]
+    assert_alerts(Job(scrapes={"a": pages + [None] * 10}, start=0.0, interval=30, name=name))
+
+
+@pytest.mark.parametrize(("hours", "firing"), [(23, True), (25, False)])
+def test_the_alert_for_missing_schedulers_lasts_for_a_day(hours, firing):
+    job = evolve(scrape_timelines("A ", length=hours + 1), interval=3600)
+    samples = [{"labels": '{alertname="EtcdNobodyActs"}', "value": 1}] if firing else []
+    assert_result('max by (alertname) (ALERTS{alertstate="firing"})', samples, job)
+
+
+@pytest.mark.parametrize("role", ["database", "leader"])
+def test_a_target_label_named_role_changes_no_alert(role):
+    def job(*timelines):
+        return evolve(scrape_timelines(*timelines), target_labels={"role": role})
+
+    healthy = evolve(job("A", "S"), name="etcd-blog")
+    assert_alerts(job("S", "S"), healthy, pages="EtcdNobodyActs")
+    assert_alerts(job("A", "."), tickets="EtcdNoStandby")
+
+
+def test_no_alert_selects_the_role_label_that_a_target_can_replace():
+    assert not [rule["alert"] for rule in RULES if "etcd_mesos_role{" in rule["expr"]]
+
+
 def test_every_verdict_and_phase_has_a_case():
     assert {case.verdict for case in CASES.values()} == {state.value for state in State}
     assert {case.phase for case in CASES.values()} == set(PHASES)
@@ -45,7 +92,7 @@ def test_every_verdict_and_phase_has_a_case():
 
 def test_every_rule_fires_in_a_case():
     tested = {("ticket", SEVERAL_ACTIVE)}
-    for case in (*CASES.values(), *PROXY_CASES.values()):
+    for case in (*CASES.values(), *PROXY_CASES.values(), *RESTART_CASES.values()):
         tested |= {("page", name) for name in case.pages.split()}
         tested |= {("ticket", name) for name in case.tickets.split()}
     assert tested == {(rule["labels"]["severity"], rule["alert"]) for rule in RULES}
@@ -73,7 +120,7 @@ def test_the_alert_for_no_active_scheduler_says_that_the_change_log_has_stopped(
     [("takeover", "served"), ("quota_reached", "failing"), ("zookeeper_down", "unknown")],
 )
 def test_grafana_shows_whether_clients_can_write(name, text):
-    job = CASES[name].scrape()
+    job = evolve(CASES[name].scrape(), target_labels={"role": "database"})
     panel = json.loads(RULE_FILE.with_name("grafana.json").read_text())["panels"][0]
     options = panel["fieldConfig"]["defaults"]["mappings"][0]["options"]
     (value,) = (int(value) for value, option in options.items() if option["text"] == text)

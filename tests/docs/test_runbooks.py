@@ -16,7 +16,7 @@ RUNBOOKS = (ROOT / "docs" / PAGE).read_text()
 
 
 def rules(text=ALERTS):
-    return yaml.safe_load(text)["groups"][0]["rules"]
+    return [rule for rule in yaml.safe_load(text)["groups"][0]["rules"] if "alert" in rule]
 
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])

@@ -23,7 +23,8 @@ from tests.real_etcd import etcd_cluster
 pytestmark = pytest.mark.real
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
-RULES = yaml.safe_load((DOCS / "alerts.yaml").read_text())["groups"][0]["rules"]
+ALL_RULES = yaml.safe_load((DOCS / "alerts.yaml").read_text())["groups"][0]["rules"]
+RULES = [rule for rule in ALL_RULES if "alert" in rule]
 
 TOLD: dict[str, Any] = {
     "at": 3.0,
@@ -66,7 +67,7 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
 def test_members_without_an_answer_are_no_scheduler() -> None:
     """Whose job is called like that of the scheduler, by docs/guide/monitoring.md."""
     schedulers, *jobs = re.findall(r"job_name: (\S+)", (DOCS / "guide/monitoring.md").read_text())
-    [rule] = [rule for rule in RULES if rule["alert"] == "EtcdNobodyActs"]
+    [rule] = [rule for rule in ALL_RULES if rule.get("record") == "job:etcd_mesos_role:leaders"]
     [like, unlike] = re.findall(r'job[=!]~"([^"]+)"', rule["expr"])
     assert jobs
     assert all(re.fullmatch(like, job) and re.fullmatch(unlike, job) for job in jobs)
