@@ -25,7 +25,7 @@ def exit_after(program: str, run: Callable[[list[str]], int]) -> NoReturn:
         sys.exit(2 if isinstance(error, BadUsage | BadChart) else 1)
 
 
-def stop_on_signals(daemon: Daemon, *more: signal.Signals) -> None:
-    """Stop `daemon` on SIGTERM, SIGINT and the signals in `more`."""
-    for number in (signal.SIGTERM, signal.SIGINT, *more):
+def stop_on_signals(daemon: Daemon) -> None:
+    """Stop `daemon` on SIGTERM and SIGINT."""
+    for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _: daemon.stop(received))

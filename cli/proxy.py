@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import resource
-import signal
 from contextlib import suppress
+from functools import partial
 
+from etcdmesos.config.master import MasterAccess
+from etcdmesos.config.proxy import files_read_once, read_tls_files
 from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
 
@@ -15,20 +17,29 @@ from . import flags as f
 from .daemon import exit_after, stop_on_signals
 from .logs import log_to
 from .proxy_flags import FLAGS, warnings
+from .reload import Reloader, defer_sighup
 from .settings import FlagValues
+from .systemd import take_notifier
 
 PROGRAM = "etcd-mesos-proxy"
 ABOUT = "Gives clients one fixed address for the cluster, wherever Mesos runs its members."
 
 
 def main() -> None:
-    """The console script."""
+    """Run the program, and exit."""
+    defer_sighup()
     exit_after(PROGRAM, run)
 
 
 def run(arguments: list[str]) -> int:
     """Run the proxy until a signal stops it.  Raises EtcdMesosError."""
-    values = f.parse(
+    values = _parse(arguments)
+    with values.locating_errors():
+        return _run(values, arguments)
+
+
+def _parse(arguments: list[str]) -> FlagValues:
+    return f.parse(
         PROGRAM,
         ABOUT,
         FLAGS,
@@ -36,19 +47,30 @@ def run(arguments: list[str]) -> int:
         os.environ,
         read_file=lambda path, _: config_file.read(FLAGS, path),
     )
-    with values.locating_errors():
-        return _run(values)
 
 
-def _run(values: FlagValues) -> int:
+def _read_files(values: FlagValues) -> None:
+    config = f.to_config(ProxyConfig, values)
+    MasterAccess.read(config)
+    read_tls_files(config)
+
+
+def _run(values: FlagValues, arguments: list[str]) -> int:
+    notify_ready = take_notifier()
     config = f.to_config(ProxyConfig, values)
     proxy = Proxy(config)
     log_to(PROGRAM, values["log_dir"], values["log_format"])
     for warning in warnings(config, values):
         log.warning(warning)
     _raise_open_file_limit()
-    stop_on_signals(proxy, signal.SIGHUP)
-    proxy.run()
+    stop_on_signals(proxy)
+    Reloader(
+        values,
+        parse=partial(_parse, arguments),
+        read_files=_read_files,
+        read_once=files_read_once(config),
+    ).start()
+    proxy.run(on_ready=notify_ready)
     return 0
 
 

@@ -8,7 +8,7 @@ import os
 import signal
 import threading
 
-from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.config.scheduler_setup import FILES_READ_ONCE, SchedulerSetup
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.errors import BadUsage
 
@@ -16,32 +16,42 @@ from . import scheduler_flags
 from .daemon import exit_after, stop_on_signals
 from .flags import to_config, without_effect
 from .logs import complain, log_to, say
+from .reload import Reloader, defer_sighup
 from .scheduler_flags import FLAGS, PROGRAM
 from .settings import FlagValues
+from .systemd import take_notifier
 
 log = logging.getLogger("etcdmesos.scheduler")
 
 
 def main() -> None:
-    """The console script: exit status 2 for bad usage, 1 for failure."""
+    """Run the program, and exit with status 2 for bad usage, or 1 for a failure."""
+    defer_sighup()
     exit_after(PROGRAM, run)
 
 
 def run(arguments: list[str]) -> int:
-    """Run until a signal arrives, and return the exit status.  Raises EtcdMesosError."""
+    """Run until a signal stops it, and return the exit status.  Raises EtcdMesosError."""
     values = scheduler_flags.parse(arguments, os.environ)
     with values.locating_errors():
-        return _run(values)
+        return _run(values, arguments)
 
 
-def _run(values: FlagValues) -> int:
+def _run(values: FlagValues, arguments: list[str]) -> int:
+    notify_ready = take_notifier()
     config = to_config(SchedulerConfig, values)
     if values["adopt_dry_run"]:
         return _print_adoption_plan(config, values)
     scheduler = Scheduler(config)
     _start_logging(config, values)
     stop_on_signals(scheduler)
-    if message := scheduler.run():
+    Reloader(
+        values,
+        parse=lambda: scheduler_flags.parse(arguments, os.environ),
+        read_files=lambda new_values: SchedulerSetup.read(to_config(SchedulerConfig, new_values)),
+        read_once=FILES_READ_ONCE,
+    ).start()
+    if message := scheduler.run(on_ready=notify_ready):
         complain(f"{PROGRAM}: {message}")
     return 0
 

@@ -35,7 +35,7 @@ import bundled
 import byte_code
 import own_python
 import yaml
-from executable_start import PREPARED, PREPARED_LIBRARY, PREPARED_METHODS
+from executable_start import LASTING, PREPARED, PREPARED_LIBRARY, PREPARED_METHODS
 from packaging.requirements import Requirement
 from versioning import write_version
 
@@ -421,7 +421,13 @@ def packed(executable: Executable, content: Mapping[str, bytes], compiled: Itera
     # The importer of the zip finds a package without __init__.py (google) only by its folder.
     folders = {f"{parent}/" for name in members for parent in PurePosixPath(name).parents} - {"./"}
     out = io.BytesIO()
-    out.write(own_python.before_the_zip(library, compiled, for_agents=executable.for_agents))
+    start = own_python.before_the_zip(
+        library,
+        compiled,
+        for_agents=executable.for_agents,
+        ignores_sighup=executable.entry in LASTING,
+    )
+    out.write(start)
     # Not "a", which looks for a zip near the end, and may find that of the standard library.
     with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as archive:
         for name in sorted([*members, *folders]):

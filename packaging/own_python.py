@@ -68,7 +68,7 @@ START = """\
 #!/bin/sh
 # Behind these lines: a tar archive with a Python, and a zip with the modules that it runs.
 # The host's own Python does if it is a {python}; but members find the same one on every agent.
-if [ -z "$MESOS_SANDBOX" ]; then
+{trap}if [ -z "$MESOS_SANDBOX" ]; then
   host=$({python} -ISc 'import sys; print(sys.executable)' 2>/dev/null) &&
     exec "$host" -IS "$0" "$@"
 fi
@@ -110,7 +110,9 @@ exec "$own/lib/{loader}" --library-path "$own/lib" "$own/bin/{python}" -X utf8 -
 """
 
 
-def before_the_zip(library: "Library", compiled: Iterable[Path], *, for_agents: bool) -> bytes:
+def before_the_zip(
+    library: "Library", compiled: Iterable[Path], *, for_agents: bool, ignores_sighup: bool
+) -> bytes:
     """The beginning of an executable that needs this much of the standard library, and has modules
     of others that are `compiled`."""
     loader = loader_of(INTERPRETER)
@@ -118,6 +120,7 @@ def before_the_zip(library: "Library", compiled: Iterable[Path], *, for_agents: 
     archive = packed(files)
     start = START.format(
         python=NAME,
+        trap="trap '' HUP\n" if ignores_sighup else "",
         for_agents="true" if for_agents else "false",
         hash=hashlib.sha256(archive).hexdigest()[:12],
         machine=platform.machine(),

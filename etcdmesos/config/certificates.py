@@ -109,7 +109,7 @@ def _external_identity(
 ) -> IdentityProvider | None:
     """Return the identity in the -adopt-… files, completed by the scheduler's own."""
     files = tls_files("adopt", config.adopt_ca_file, config.adopt_cert_file, config.adopt_key_file)
-    from_files = of_files(*files) if files else None
+    from_files = of_files(*files, keep_valid=True) if files else None
     if own_identity is None or config.adopt_cert_file:
         return from_files
 

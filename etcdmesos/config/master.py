@@ -149,7 +149,7 @@ class MasterAccess:
             master=str(url) if url else _master_address(config),
             zookeeper=url,
             credentials=credentials,
-            tls_identity=of_files(*mesos) if mesos else None,
+            tls_identity=of_files(*mesos, keep_valid=True) if mesos else None,
             zookeeper_login=login,
             zookeeper_tls=ZooKeeperTls(*zookeeper) if zookeeper else None,
             session_timeout=config.zk_session_timeout_seconds,

@@ -141,6 +141,12 @@ def find_etcd(config: ProxyConfig) -> Path | None:
         return None
 
 
+def files_read_once(config: ProxyConfig) -> tuple[str, ...]:
+    """Return the fields whose files need a restart after a change.  Raises BadUsage."""
+    read_by_etcd = ("ca_cert_file",) if find_etcd(config) else ()
+    return ("zk_authentication_file", *read_by_etcd)
+
+
 def cluster_finder(
     config: ProxyConfig,
     access: MasterAccess,

@@ -42,6 +42,10 @@ from etcdmesos.config.scheduler import (
 )
 from etcdmesos.errors import BadUsage
 
+FILES_READ_ONCE = ("ca_cert_file", "ca_key_file", "zk_authentication_file")
+"""A change in these files needs a restart.  The CA is part of the members' launch configuration,
+and the ZooKeeper user owns the record and the election's session."""
+
 
 class EtcdAccess(TypedDict):
     """The arguments with which every adapter for etcd authenticates."""

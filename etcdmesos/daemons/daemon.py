@@ -7,6 +7,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import ExitStack, suppress
 from signal import SIGTERM
@@ -29,6 +30,7 @@ class Daemon(ABC):
         self._stop_events = deque[Event]()
         self._started = Future[None]()
         self._outcome = Future[str]()
+        self._on_ready: Callable[[], None] | None = None
 
     @abstractmethod
     def _start(self, resources: ExitStack) -> Runtime[Any, Any]:
@@ -43,12 +45,20 @@ class Daemon(ABC):
         """Return the daemon's outcome, given the controller's.  The resources are still open."""
         return outcome
 
-    def run(self) -> str:
+    def _report_ready(self) -> None:
+        """Call the `on_ready` of `run`, unless it was called before."""
+        if on_ready := self._on_ready:
+            self._on_ready = None
+            on_ready()
+
+    def run(self, *, on_ready: Callable[[], None] | None = None) -> str:
         """Run until `stop` is called or the work is done.  Returns the final message, or "".
 
+        A scheduler or proxy calls `on_ready` once, when its start has succeeded.
         Raises BadUsage if the settings are wrong, and another EtcdMesosError for a failure.
         """
         self._claim()
+        self._on_ready = on_ready
         self._run()
         return self.wait()
 

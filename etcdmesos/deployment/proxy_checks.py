@@ -166,7 +166,7 @@ class _ProxyChecks:
 def _listen_error(address: tuple[str, int]) -> str:
     try:
         listen(*address).close()
-    except BadUsage as error:
+    except (BadUsage, Unavailable) as error:
         return str(error)
     return ""
 

@@ -40,8 +40,11 @@ def test_its_address_is_one_that_others_reach(monkeypatch: pytest.MonkeyPatch) -
     assert address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
     assert address_towards_any(["gone:2181", "node3:2181"]) == "10.0.0.5"
     assert address_towards_any(["gone:2181", "node1:2181"]) == "127.0.0.1"
-    with pytest.raises(BadUsage, match="-master=gone:2181: Name or service not known"):
+    with pytest.raises(Unavailable, match="-master=gone:2181: Name or service not known"):
         address_towards_any(["gone:2181"])
+    for malformed in ("10.0.0.256", "node 1", "node1:80"):
+        with pytest.raises(BadUsage):
+            address_towards_any([f"{malformed}:2181"])
 
 
 def test_it_may_have_ipv6_alone() -> None:

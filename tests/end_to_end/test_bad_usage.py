@@ -142,7 +142,7 @@ def test_the_executor_started_by_hand_says_where_it_belongs() -> None:
         ("etcd-bin", "/bin/true", "-etcd-bin=/bin/true: is not etcd"),
         ("front", "nginx", "-front: 'nginx' is"),
         ("data-dir", "/dev/null/x", "-data-dir=/dev/null/x"),
-        ("listen-client-urls", "http://192.0.2.1:2379", "cannot listen on 192.0.2.1:2379"),
+        ("listen-client-urls", "http://127.0.0.1", "must be http://host:port"),
     ],
 )
 def test_a_bad_flag_ends_the_proxy_with_one_line(flag: str, value: str, says: str) -> None:

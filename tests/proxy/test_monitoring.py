@@ -1,6 +1,8 @@
 """What operators see of a proxy from `init`: its port, its log and `check`, with real etcd."""
 
+import os
 import shutil
+import signal
 import socket
 import time
 from contextlib import closing, suppress
@@ -14,8 +16,9 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.certificates.contents import DAY, client_contents, members_name
 from etcdmesos.cli import config_file, ctl, flags, proxy_flags
+from etcdmesos.config.master import MasterAccess
 from etcdmesos.daemons.proxy import Proxy, ProxyConfig
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.adapters.etcd.test_watch import secured
 from tests.adapters.locator.servers import TASKS, Server, master, task
 from tests.authorities import Ca
@@ -24,6 +27,7 @@ from tests.free_ports import free_port
 from tests.locator.make import stats
 from tests.process_state import leaves_no_trace
 from tests.real_etcd import PATIENCE, binary
+from tests.services import Service
 from tests.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
@@ -127,6 +131,52 @@ def test_only_init_configures_a_port_and_a_busy_one_does_not_stop_the_proxy(mach
         with Proxy(machine.config):
             until(machine.serves)
     assert "running without metrics" in caplog.text
+
+
+def test_the_metrics_port_opens_when_its_name_appears(machine, monkeypatch, caplog):
+    resolve = socket.getaddrinfo
+    hosts = {"127.0.0.1"}
+
+    def resolve_known(host, *arguments, **options):
+        if host not in hosts:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return resolve("127.0.0.1", *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_known)
+    url = machine.config.listen_metrics_urls.replace("127.0.0.1", "app1")
+    with leaves_no_trace(), Proxy(evolve(machine.config, listen_metrics_urls=url)):
+        assert "running without metrics" in caplog.text
+        hosts.add("app1")
+        until(lambda: machine.get("/health")[0] == 200, ignoring=(EtcdMesosError,))
+
+
+def test_an_etcd_front_survives_sighup_and_cannot_notify_systemd(machine):
+    with Service(
+        "etcd-mesos-proxy",
+        "-config=proxy.yaml",
+        "-front=grpc-proxy",
+        "-data-dir=front",
+        f"-etcd-bin={binary('3.5.30')}",
+        f"-listen-client-urls={machine.config.listen_client_urls}",
+        f"-listen-metrics-urls={machine.config.listen_metrics_urls}",
+    ) as service:
+        front = int(service.wait_for_part("front started").rpartition("pid=")[2])
+        os.kill(front, signal.SIGHUP)
+        service.wait_until_ready()
+        assert b"NOTIFY_SOCKET" not in Path(f"/proc/{front}/environ").read_bytes()
+        machine.issue()
+        assert "no restart is needed" in service.reload()
+        Path("ca.crt").write_bytes(Path("ca.crt").read_bytes() + other_ca("other").certificates)
+        assert service.reload().endswith(" settings=ca-cert-file")
+
+
+def test_a_broken_tls_file_for_mesos_is_logged_once_and_the_last_one_is_used(machine, caplog):
+    identity = MasterAccess.read(evolve(machine.config, mesos_ca_file="ca.crt")).tls_identity
+    valid = identity()
+    Path("ca.crt").write_text("half copied")
+    assert identity() == identity() == valid
+    assert caplog.text.count("a TLS file is unusable") == 1
+    assert other_ca(".").certificates == identity().authorities
 
 
 def test_the_log_warns_before_the_expiry(machine, caplog):

@@ -154,15 +154,23 @@ def _seen_by_a_server(identity: Identity, asking: ssl.SSLContext) -> Any:
 
 
 def of_files(
-    authorities: str, certificate: str, key: str, server_name: str = "", *, warn: bool = True
+    authorities: str,
+    certificate: str,
+    key: str,
+    server_name: str = "",
+    *,
+    warn: bool = True,
+    keep_valid: bool = False,
 ) -> IdentityProvider:
     """Who these files make one, as they are at the moment: somebody may renew them.
 
-    With `warn`, each use calls `warn_before_expiry`.
+    With `warn`, each use calls `warn_before_expiry`.  With `keep_valid`, files that become
+    unusable are only logged, and the last valid identity stays in use.
 
     Raises BadUsage, now and later, beginning with the file; no error shows any of the key.
     """
     known: Identity | None = None
+    problem = ""
 
     def read() -> Identity:
         nonlocal known
@@ -181,7 +189,17 @@ def of_files(
         return known
 
     def tls_identity() -> Identity:
-        identity = read()
+        nonlocal problem
+        try:
+            identity = read()
+        except BadUsage as error:
+            if not keep_valid or known is None:
+                raise
+            if str(error) != problem:
+                log.warning("a TLS file is unusable: repair it", extra={"reason": str(error)})
+            problem = str(error)
+            return known
+        problem = ""
         if certificate and warn:
             warn_before_expiry(certificate, identity)
         return identity

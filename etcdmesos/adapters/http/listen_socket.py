@@ -6,7 +6,8 @@ import errno
 import os
 import socket
 
-from etcdmesos.errors import BadUsage, Unavailable
+from etcdmesos.adapters.http.own_address import error_class
+from etcdmesos.errors import BadUsage
 
 
 def numeric(host: str) -> str:
@@ -35,12 +36,13 @@ def listen(host: str, port: int) -> socket.socket:
         both = family == socket.AF_INET6 and socket.has_dualstack_ipv6()
         return socket.create_server(address, family=family, backlog=256, dualstack_ipv6=both)
     except (socket.gaierror, UnicodeError) as error:
-        if getattr(error, "errno", None) == socket.EAI_AGAIN:
-            raise Unavailable(f"cannot listen on {host!r}: no name server answers yet") from error
-        raise BadUsage(f"cannot listen on {host!r}: the host name is not known") from error
+        no_answer = getattr(error, "errno", None) == socket.EAI_AGAIN
+        reason = "no name server answers yet" if no_answer else "the host name is not known"
+        raise error_class(error, host)(f"cannot listen on {host!r}: {reason}") from error
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             reason = "is in use: stop the program that listens there, or choose another port"
             raise BadUsage(f"port {port} on {host} {reason}") from error
         reason = os.strerror(error.errno).lower() if error.errno else str(error)
-        raise BadUsage(f"cannot listen on port {port} of {host}: {reason}") from error
+        message = f"cannot listen on port {port} of {host}: {reason}"
+        raise error_class(error, host)(message) from error

@@ -1,16 +1,28 @@
-"""Finds this machine's address in the routing table."""
+"""Finds this machine's address in the routing table, and classifies errors about addresses."""
 
 from __future__ import annotations
 
 import errno
+import re
 import socket
 from collections.abc import Iterable
 from ipaddress import ip_address
 
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 
-TEMPORARY_ERRORS = (socket.EAI_AGAIN, errno.ENETDOWN, errno.ENETUNREACH)
-"""Errors of a machine whose network is not up yet; an unknown host is a permanent error."""
+_NETWORK_NOT_UP = (errno.EADDRNOTAVAIL, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH)
+_HOST_NAME = re.compile(r"(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?")
+
+
+def error_class(error: Exception, host: str) -> type[EtcdMesosError]:
+    """Return Unavailable if `host` may become usable later, or else BadUsage.
+
+    At boot, a daemon may start before its address, a route or a DNS record exists.  That looks like
+    a typo, but after BadUsage no supervisor would start the daemon again.
+    """
+    if isinstance(error, socket.gaierror):
+        return Unavailable if _HOST_NAME.fullmatch(host) else BadUsage
+    return Unavailable if getattr(error, "errno", None) in _NETWORK_NOT_UP else BadUsage
 
 
 def address_towards_any(hosts: Iterable[str]) -> str:
@@ -36,5 +48,4 @@ def address_towards(master: str) -> str:
             probe.connect((host.strip("[]"), int(port)))
             return str(probe.getsockname()[0])
     except OSError as error:
-        kind = Unavailable if error.errno in TEMPORARY_ERRORS else BadUsage
-        raise kind(f"-master={master}: {error.strerror or error}") from None
+        raise error_class(error, host)(f"-master={master}: {error.strerror or error}") from None

@@ -80,7 +80,7 @@ class HttpServer:
     def start(self) -> None:
         """Return once requests are answered.
 
-        Raises BadUsage if the address can't be had, RuntimeError if the application fails to start.
+        Raises what `listen` raises, and RuntimeError if the application fails to start.
         """
         self._door = Door(listen(self._host, self._port), self._patience)
         self._port = self._door.getsockname()[1]

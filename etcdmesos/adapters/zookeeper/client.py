@@ -7,7 +7,6 @@ request: what became of a request is for its sender to find out.
 
 from __future__ import annotations
 
-import errno
 import logging
 import math
 import random
@@ -52,7 +51,7 @@ class ZooKeeperTls:
 
     def options(self) -> dict[str, Any]:
         """For a KazooClient.  Raises BadUsage."""
-        tls_identity = of_files(self.ca_file, self.cert_file, self.key_file)
+        tls_identity = of_files(self.ca_file, self.cert_file, self.key_file, keep_valid=True)
         return {"use_ssl": True, "handler": _Handler(tls_identity)}
 
 
@@ -68,10 +67,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self, address: tuple[str, int], hostname: str, timeout: float, **_: Any
     ) -> ssl.SSLSocket:
         """Raises OSError."""
-        try:
-            context = self._tls_identity().context
-        except BadUsage as error:  # somebody may renew the files
-            raise OSError(errno.EINVAL, str(error)) from error
+        context = self._tls_identity().context
         connection = socket.create_connection(address, timeout)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

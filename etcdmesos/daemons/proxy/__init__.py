@@ -18,10 +18,10 @@ from etcdmesos.daemons.proxy.monitor import Monitor
 from etcdmesos.daemons.proxy.report import report_headers
 from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.proxy.controller import Controller
-from etcdmesos.proxy.model import Model, Settings, StopAsked
+from etcdmesos.proxy.model import ClusterNotFound, FrontChecked, Model, Settings, StopAsked
 from etcdmesos.statemachine.ports import NoRecord, Post
 from etcdmesos.statemachine.runtime import Runtime
-from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.step import Event, Step
 
 __all__ = ["Proxy", "ProxyConfig"]
 
@@ -55,13 +55,13 @@ class Proxy(Daemon):
         for warning in warnings(config):
             log.warning(warning)
         model = Model(settings=Settings(front=front))
-        monitor = Monitor(model, self._files)
+        self._monitor = monitor = Monitor(model, self._files)
         runtime: Runtime[Model, None] = Runtime(
             step=Controller().step,
             model=model,
             store=NoRecord(),
             clock=time.monotonic,
-            on_step=monitor.on_step,
+            on_step=self._on_step,
         )
         resources.callback(runtime.close)
         details = {
@@ -86,6 +86,13 @@ class Proxy(Daemon):
             monitor.serve(config.metrics_address, config.framework, resources)
         log.info("started", extra=details)
         return runtime
+
+    def _on_step(self, event: Event, before: Model, step: Step[Model, None]) -> None:
+        self._monitor.on_step(event, before, step)
+        # The tcp front already listens.  An etcd front starts only when the cluster is found, but
+        # a machine must be able to boot while the cluster is down.
+        if self._etcd is None or isinstance(event, FrontChecked | ClusterNotFound):
+            self._report_ready()
 
     def _stop_event(self, signal: int) -> Event:
         return StopAsked(signal=signal)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.connection import MOST_CONNECTIONS
+from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
@@ -126,6 +127,6 @@ def _listen_errors(host: str, port: int) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise (Unavailable if error.errno == socket.EAI_AGAIN else BadUsage)(
+        raise error_class(error, host)(
             f"-listen-client-urls: cannot listen on {host}:{port}: {error.strerror or error}"
         ) from None

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+import threading
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 
 from attrs import evolve
@@ -13,12 +14,14 @@ from etcdmesos.adapters.certificates.identity import warn_before_expiry
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.proxy.metrics import application
 from etcdmesos.daemons.proxy.step_log import log, log_step
-from etcdmesos.errors import EtcdMesosError
+from etcdmesos.errors import EtcdMesosError, Unavailable
 from etcdmesos.locator.choice import cluster_errors
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, Model
 from etcdmesos.proxy.status import Status
 from etcdmesos.statemachine.step import Event, Step
 from etcdmesos.units import iso
+
+_LISTEN_RETRY_SECONDS = 1.0
 
 
 class Monitor:
@@ -41,13 +44,17 @@ class Monitor:
     def serve(self, address: tuple[str, int], framework: str, resources: ExitStack) -> None:
         """Open the metrics port.  A failure is only logged, as applications do not need it."""
         server = HttpServer(application(lambda: self._status, framework), *address)
+        resources.callback(server.close)
         try:
             server.start()
+        except Unavailable as error:
+            log.warning(
+                "running without metrics until the address exists", extra={"why": str(error)}
+            )
+            _start_later(server, resources)
         except EtcdMesosError as error:
             remedy = "correct -listen-metrics-urls, and restart the proxy"
             log.warning("running without metrics", extra={"why": str(error), "remedy": remedy})
-        else:
-            resources.callback(server.close)
 
     def _inspect_files(self) -> None:
         files = self._files
@@ -73,3 +80,20 @@ class Monitor:
             log.info("loaded the TLS files", extra={"valid_until": iso(expiry)})
         if files.cert_file and not problem:
             warn_before_expiry(files.cert_file, identity)
+
+
+def _start_later(server: HttpServer, resources: ExitStack) -> None:
+    """Retry on a thread, until `server` has started or `resources` is closed."""
+    closed = threading.Event()
+
+    def retry() -> None:
+        while not closed.wait(_LISTEN_RETRY_SECONDS):
+            with suppress(EtcdMesosError):
+                server.start()
+                log.info("opened the metrics port")
+                return
+
+    thread = threading.Thread(target=retry, name="metrics-port", daemon=True)
+    thread.start()
+    resources.callback(thread.join)
+    resources.callback(closed.set)

@@ -33,10 +33,11 @@ from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.scheduler.address_check import AddressCheck
 from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
 from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
+from etcdmesos.daemons.scheduler.readiness import completes_start
 from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
 from etcdmesos.statemachine.ports import ErasableStore
 from etcdmesos.statemachine.runtime import Runtime
-from etcdmesos.statemachine.step import Event, Exit
+from etcdmesos.statemachine.step import Event, Exit, Step
 from etcdmesos.version import VERSION
 
 if TYPE_CHECKING:
@@ -155,9 +156,16 @@ class Scheduler(Daemon):
             model=controller.start(settings, time.monotonic()),
             store=store,
             clock=time.monotonic,
-            on_step=self._admin.on_step,
+            on_step=self._on_step,
         )
         return runtime
+
+    def _on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
+        self._admin.on_step(event, before, step)
+        assert self._runtime is not None
+        is_saved = self._runtime.model is step.model  # a failed save keeps the previous model
+        if is_saved and completes_start(event, before, step):
+            self._report_ready()
 
     def _finish(self, outcome: Exit) -> Exit:
         """Delete what is stored beside the record, if it is not needed any more."""

@@ -32,7 +32,7 @@ from etcdmesos.adapters.http.connection import (
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, Unavailable
 
 
 async def hello(request: Request) -> Response:
@@ -110,16 +110,16 @@ def test_a_port_in_use_is_a_usage_error(server: HttpServer) -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "port", "reason"),
+    ("host", "port", "error", "reason"),
     [
-        ("203.0.113.7", 0, "cannot assign requested address"),
-        ("no.such.host.invalid", 0, "the host name is not known"),
-        ("127.0.0.1", 70000, "70000"),
+        ("203.0.113.7", 0, Unavailable, "cannot assign requested address"),
+        ("no.such.host.invalid", 0, Unavailable, "the host name is not known"),
+        ("127.0.0.1", 70000, BadUsage, "70000"),
     ],
 )
-def test_an_address_that_cannot_be_had_is_a_usage_error(host: str, port: int, reason: str) -> None:
+def test_a_missing_address_is_temporary_and_a_bad_port_is_not(host, port, error, reason):
     """One line with the address."""
-    with pytest.raises(BadUsage, match=reason) as caught:
+    with pytest.raises(error, match=reason) as caught:
         HttpServer(app(), host, port).start()
     assert "\n" not in str(caught.value)
 

@@ -1,0 +1,35 @@
+"""Notifies systemd that a daemon is ready, as sd_notify(3) describes."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+from collections.abc import Callable
+from functools import partial
+
+log = logging.getLogger(__name__)
+
+_SEND_TIMEOUT_SECONDS = 2.0
+
+
+def take_notifier() -> Callable[[], None] | None:
+    """Return a function that sends READY=1, or None if no supervisor expects it.
+
+    NOTIFY_SOCKET is removed from the environment, or each etcd that we start would send READY=1.
+    """
+    address = os.environ.pop("NOTIFY_SOCKET", "")
+    return partial(_send_ready, address) if address else None
+
+
+def _send_ready(address: str) -> None:
+    is_abstract = address.startswith("@")
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+            sender.settimeout(_SEND_TIMEOUT_SECONDS)
+            sender.sendto(b"READY=1", f"\0{address[1:]}" if is_abstract else address)
+    except OSError as error:
+        log.warning(
+            "cannot notify systemd: check NOTIFY_SOCKET",
+            extra={"socket": address, "why": error.strerror or str(error)},
+        )
