@@ -29,19 +29,20 @@ class Bucket(ThreadingHTTPServer):
         """File names, in the order of their PUTs."""
 
     def listing(self, query: Mapping[str, str]) -> bytes:
-        """One page.  Subfolders are listed only with a delimiter."""
+        """Return one page of a listing."""
         prefix, after = (
             query["prefix"],
             query.get("continuation-token", query.get("start-after", "")),
         )
         folder = prefix.rpartition("/")[0]
         keys = [f"{folder}/{name}" for name in tuple(self.folders[folder])]
-        if "delimiter" in query:
-            keys += [
-                f"{name}/"
-                for name, files in self.folders.copy().items()
-                if files and name != folder
-            ]
+        for name, files in sorted(self.folders.copy().items()):
+            if not (files and name.startswith(prefix)):
+                continue
+            if "delimiter" in query:
+                keys.append(f"{name}/")
+            elif after or len(keys) <= PAGE:
+                keys += [f"{name}/{file}" for file in tuple(files)]
         keys = sorted(key for key in keys if key.startswith(prefix) and key > after)
         parts = [
             f"<CommonPrefixes><Prefix>{key}</Prefix></CommonPrefixes>"

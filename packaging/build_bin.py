@@ -31,6 +31,7 @@ from dataclasses import dataclass
 from importlib.metadata import Distribution
 from pathlib import Path, PurePosixPath
 
+import botocore_data
 import bundled
 import byte_code
 import own_python
@@ -111,7 +112,7 @@ NOT_NEEDED = {
     "pymesos": {"kazoo"},
 }
 
-# What none of our commands reads: botocore's descriptions of every service of AWS, ecdsa's tests.
+# ecdsa's tests, and botocore's descriptions of all AWS services.  botocore_data.py adds a few.
 LEFT_OUT = ("botocore/data/", "ecdsa/test_")
 
 # Distributions that have compiled modules, and do without.
@@ -173,6 +174,8 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     for distribution in distributions.values():
         content |= content_of(distribution)
         native |= compiled_modules(distribution)
+    if "botocore" in distributions:
+        content |= botocore_data.files()
     content |= {native_path(module): path.read_bytes() for module, path in native.items()}
     content["executable_start.py"] = (ROOT / "packaging" / "executable_start.py").read_bytes()
     content["__main__.py"] = main_module(executable.entry, native)

@@ -142,11 +142,13 @@ class RepositoryView:
         Without a manifest, only a segment names the cluster, and reading another cluster's segment
         raises BadSegment.  This tries the last two segments of the last folder that has any.
         """
-        for folder in reversed(folders):
-            [extents] = self._segments.listings([folder])
-            for extent in extents[-2:]:
-                with contextlib.suppress(BadSegment):
-                    return bool(self._segments.read(folder, cluster_id, extent))
-            if extents:
-                break
+        newest_first = folders[::-1]
+        # If the last folder is empty, thousands may be: a versioned bucket lists deleted folders.
+        for batch in (newest_first[:1], newest_first[1:]):
+            for folder, extents in zip(batch, self._segments.listings(batch), strict=True):
+                for extent in extents[-2:]:
+                    with contextlib.suppress(BadSegment):
+                        return bool(self._segments.read(folder, cluster_id, extent))
+                if extents:
+                    return False
         return False

@@ -62,10 +62,7 @@ def with_a_bucket() -> SwiftServer:
     """Which the operator makes before."""
     server = real_swift.shared()
     account = s3.account(server.endpoint, "us-east-1", KEY, SECRET)
-    target = s3.S3Target(account, BUCKET, "")
-    url = target._url(None, {})
-    with request("PUT", url, headers=target._signed("PUT", url, b""), limits=LIMITS) as answer:
-        assert answer.status == 200
+    s3.S3Target(account, BUCKET, "")._call("PUT", None, "creating the bucket", {})
     return server
 
 

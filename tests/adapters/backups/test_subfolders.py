@@ -9,9 +9,11 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
 from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.targets.target_url import Access, opener
+from etcdmesos.backups.changes import Extent
 from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
 from tests.adapters.backups.s3_front import S3Front, s3_front
@@ -93,6 +95,17 @@ def test_s3_keeps_segments_out_of_the_clusters_listing(
     actions = [one.action.removeprefix("s3:") for one in asked]
     assert actions == [*["PutObject"] * 3, "ListBucket", *["DeleteObject"] * 2]
     assert target.below(LOG).files() == ()
+
+
+def test_s3_lists_many_logs_with_one_request(behind_front: tuple[Target, S3Front]) -> None:
+    target, front = behind_front
+    backups = [f"20261122T{hour:02}4500Z-0123abcd-g1-e1" for hour in range(20)]
+    extent = Extent(after=1, last=2, since=1.0, until=2.0)
+    for backup in (backups[0], backups[-1]):
+        target.below(f"{backup}.log").write(extent.file, b"segment")
+    front.ways.asked.clear()
+    assert ChangeLog(target).listings(backups) == [(extent,), *[()] * 18, (extent,)]
+    assert len(front.ways.asked) == 1
 
 
 def test_s3_that_hides_missing_keys_and_deletes_only_one_at_a_time(

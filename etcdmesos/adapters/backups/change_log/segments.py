@@ -48,13 +48,15 @@ class ChangeLog:
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
         """The `extents` of each of these backups."""
+        # Only S3 has this method.  It is not a part of the protocol that other targets implement.
+        if list_together := getattr(self._target, "files_in_folders", None):
+            listings = list_together([backup + LOG_SUFFIX for backup in folders])
+            return [_trusted_extents(files) for files in listings]
         return read_each(folders, self.extents)
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
         """The segments in that backup's folder, oldest first, except those marked as suspect."""
-        files = set(self._target.below(backup + LOG_SUFFIX).files())
-        trusted = (file for file in files if file + SUSPECT not in files)
-        return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))
+        return _trusted_extents(self._target.below(backup + LOG_SUFFIX).files())
 
     def with_later(self, backups: Sequence[str]) -> list[str]:
         """These backups of one timeline, and its later folders, whose backups may be gone."""
@@ -137,3 +139,9 @@ class ChangeLog:
                 if len(content) > MAX_SEGMENT_BYTES:
                     break
         return bytes(content)
+
+
+def _trusted_extents(listing: Sequence[str]) -> tuple[Extent, ...]:
+    files = set(listing)
+    trusted = (file for file in files if file + SUSPECT not in files)
+    return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))

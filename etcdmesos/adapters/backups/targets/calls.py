@@ -88,8 +88,12 @@ def answered(
     body: bytes = b"",
     welcome: Collection[int],
     explain: Explain = said,
+    on_refusal: Callable[[Response, bytes], None] | None = None,
 ) -> Iterator[Response]:
-    """The response, if its status is `welcome`.  Raises TargetFailed, starting with `what`."""
+    """The response, if its status is `welcome`.  Raises TargetFailed, starting with `what`.
+
+    `on_refusal` gets any other response with its body, and may raise a more specific error.
+    """
     # In blocks, as each must be sent within the idle limit.
     blocks = (body[at : at + BLOCK_BYTES] for at in range(0, len(body), BLOCK_BYTES))
     server, began = url.partition("://")[2].partition("/")[0], time.monotonic()
@@ -114,6 +118,8 @@ def answered(
         dead = silent and _answered_at.get(server, -math.inf) < began - ALIVE_SECONDS
         final = dead or isinstance(error, BadAnswer)
         raise (TargetFailed if final else TargetBusy)(f"{what}: {error}") from error
+    if on_refusal:
+        on_refusal(answer, refusal)
     why = explain(refusal) or _moved_to(answer) or what_to_set(answer.status)
     line = f"{what}: refused with {answer.status}" + (f" ({why})" if why else "")
     kind = {403: Withheld, 404: NotThere}.get(answer.status, TargetFailed)

@@ -23,10 +23,10 @@ import logging
 import math
 import os
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import parse_qs, quote, urlencode, urlsplit
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
@@ -40,14 +40,16 @@ from etcdmesos.adapters.backups.target import (
     TargetFailed,
     Withheld,
     delete_each,
+    read_each,
     subfolder,
 )
+from etcdmesos.adapters.backups.targets.aws_session import new_session
 from etcdmesos.adapters.backups.targets.calls import (
+    ANSWER_BYTES,
     CONTENT,
     Query,
     all_pages,
     answered,
-    call,
     download,
     retried,
     writing,
@@ -56,6 +58,8 @@ from etcdmesos.adapters.backups.targets.refusals import (
     may_pass,
     s3_error,
 )
+from etcdmesos.adapters.backups.targets.s3_folders import list_in_groups
+from etcdmesos.adapters.backups.targets.s3_regions import aws_endpoint, bucket_region, endpoint_in
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.protocol.orders import Means, UploadTarget
@@ -78,22 +82,25 @@ COMPLETING = Limits(idle=600.0, total=900.0)
 RENEW_EVERY = 60.0
 """Seconds.  Credentials may be exchanged while a snapshot is on its way, or read back."""
 
-DOMAINS = {
-    "cn-": "amazonaws.com.cn",
-    "eusc-": "amazonaws.eu",
-    "us-iso-": "c2s.ic.gov",
-    "us-isob-": "sc2s.sgov.gov",
-    "eu-isoe-": "cloud.adc-e.uk",
-    "us-isof-": "csp.hci.ic.gov",
-}
-"""Of the regions that begin so, as botocore's partitions have them; of all others amazonaws.com."""
-
 _UPLOAD = ".upload"
 """Ends the name of the object that holds the id of an upload in parts."""
 _LISTING = "listing the bucket"
 _SUBFOLDERS = ".logs"
 _DELETED_AT_ONCE = 1000
 """S3's limit."""
+_FEW_FOLDERS = 16
+"""Up to this many folders are quickest to list with a request for each."""
+
+
+class _Route(NamedTuple):
+    """Where a request is sent, and the region that it is signed for."""
+
+    endpoint: str
+    region: str
+
+
+_corrected_routes: dict[tuple[_Route, str], _Route] = {}
+"""By configured route and bucket.  The process shares them, because it opens many targets."""
 
 
 @frozen(kw_only=True)
@@ -112,15 +119,13 @@ def account(endpoint: str, region: str, key: str, secret: str) -> S3Account:
     With no `key`, botocore looks where the AWS tools do: environment, ~/.aws, instance metadata."""
     # Not at the top: 0.2 s and 10 MB, for those who use S3.
     from botocore.credentials import Credentials
-    from botocore.session import Session
 
     found = Credentials(key, secret) if key else _found_credentials()
     region = region or os.environ.get("AWS_REGION", "")  # which botocore does not look at
     with _aws_tools():
-        region = region or Session().get_config_variable("region") or "us-east-1"
-    domain = next((d for start, d in DOMAINS.items() if region.startswith(start)), "amazonaws.com")
-    default = f"https://s3.{region}.{domain}"
-    return S3Account(endpoint=_as_signed(endpoint) or default, region=region, credentials=found)
+        region = region or new_session().get_config_variable("region") or "us-east-1"
+    endpoint = _as_signed(endpoint) or aws_endpoint(region)
+    return S3Account(endpoint=endpoint, region=region, credentials=found)
 
 
 def _as_signed(endpoint: str) -> str:
@@ -134,10 +139,8 @@ def _as_signed(endpoint: str) -> str:
 
 def _found_credentials() -> Any:
     """Those that botocore finds now: of a role, with a token that has just been made."""
-    from botocore.session import Session
-
     with _aws_tools():
-        found = Session().get_credentials()
+        found = new_session().get_credentials()
     if found is None:
         raise TargetFailed(
             "no S3 credentials: set -backup-credentials-file, or configure them for the AWS tools"
@@ -156,7 +159,7 @@ def _aws_tools() -> Iterator[None]:
     except ConfigParseError as error:
         # Its text names the file, and nothing of what is in it.
         raise TargetFailed(f"{error}: save it as UTF-8 without a byte-order mark") from None
-    except (BotoCoreError, ClientError) as error:
+    except (BotoCoreError, ClientError, OSError) as error:  # OSError: a missing token file
         raise TargetFailed(
             f"the AWS configuration provides no S3 credentials ({type(error).__name__}): run `aws "
             "sts get-caller-identity` as the same user to see why"
@@ -171,9 +174,9 @@ class S3Target:
     ) -> None:
         """With `virtual_host`, the bucket is named in the host name instead of the path."""
         self._account = account
-        self._bucket_url = f"{account.endpoint}/{quote(bucket)}"
-        if virtual_host:
-            self._bucket_url = account.endpoint.replace("://", f"://{bucket}.", 1) + "/"
+        self._bucket = bucket
+        self._virtual_host = virtual_host
+        self._configured_route = _Route(account.endpoint, account.region)
         self._folder = folder.strip("/")
         self._renew_at = time.monotonic() + RENEW_EVERY
         self._top = self
@@ -181,6 +184,7 @@ class S3Target:
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self._top._renew_for(seconds)
+        # This listing also finds the bucket's region.  An executor cannot sign its URLs again.
         with _cleaning_up():
             self._end_left_uploads(file)
         if size <= ONE_PART_BYTES:
@@ -229,6 +233,23 @@ class S3Target:
         paths = self._listed(f"{self._folder}{_SUBFOLDERS}/", delimiter="/")
         return tuple(sorted({path.partition("/")[0] for path in paths if "/" in path}))
 
+    def files_in_folders(self, folders: Sequence[str]) -> list[tuple[str, ...]]:
+        """Return the files of each subfolder, without a request for each empty subfolder."""
+        root = f"{self._folder}{_SUBFOLDERS}/"
+
+        def all_paths(prefix: str) -> list[str]:
+            return [prefix + rest for rest in self._listed(root + prefix)]
+
+        def paths_if_few(prefix: str) -> list[str] | None:
+            keys, next_page = self._page({"prefix": root + prefix}, {"list-type": "2"})
+            return None if next_page else [key.removeprefix(root) for key in keys]
+
+        if len(folders) > _FEW_FOLDERS:
+            # A store may time out on the delete markers of a group, and still list each folder.
+            with contextlib.suppress(TargetFailed):
+                return list_in_groups(folders, all_paths, paths_if_few)
+        return read_each(folders, lambda folder: self.below(folder).files())
+
     def _names(self, start: str = "") -> tuple[str, ...]:
         return tuple(start + rest for rest in self._listed(self._key(start)))
 
@@ -255,11 +276,10 @@ class S3Target:
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        url, what = self._url(file, {}), f"reading {file}"
+        what = f"reading {file}"
 
         def get(more: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
-            headers = {**self._signed("GET", url, b""), **more}
-            return answered("GET", url, what, limits, headers=headers, welcome=CONTENT)
+            return self._attempt("GET", file, what, {}, limits, headers=more, welcome=CONTENT)
 
         with contextlib.ExitStack() as stack:
             try:
@@ -355,10 +375,32 @@ class S3Target:
     def _key(self, file: str) -> str:
         return f"{self._folder}/{file}" if self._folder else file
 
-    def _url(self, file: str | None, query: Mapping[str, str]) -> str:
+    def _route(self) -> _Route:
+        return _corrected_routes.get((self._configured_route, self._bucket), self._configured_route)
+
+    def _follow_region(self, used: _Route, what: str, response: Response, body: bytes) -> None:
+        """If an error response names another region, switch to it and raise TargetBusy to retry."""
+        region = bucket_region(response.status, response.headers, body)
+        is_redirect = response.status < 400
+        if not region or (region == used.region and not is_redirect):
+            return
+        route = _Route(endpoint_in(region, used.endpoint), region)
+        message = (
+            f"{what}: the bucket is in the region {region}: set -backup-s3-region and "
+            "-backup-s3-endpoint for it, or -restore-s3-region and -restore-s3-endpoint"
+        )
+        if route == used:
+            raise TargetFailed(message)
+        _corrected_routes[self._configured_route, self._bucket] = route
+        log.info("found the bucket's region", extra={"bucket": self._bucket, "region": region})
+        raise TargetBusy(message)
+
+    def _url(self, endpoint: str, file: str | None, query: Mapping[str, str]) -> str:
         """Of a file, or (None) of the bucket."""
         written = urlencode(query, quote_via=quote, safe="")  # a space is %20 in what is signed
-        url = self._bucket_url
+        url = f"{endpoint}/{quote(self._bucket)}"
+        if self._virtual_host:
+            url = endpoint.replace("://", f"://{self._bucket}.", 1) + "/"
         if file is not None:
             url = f"{url.removesuffix('/')}/{quote(self._key(file))}"
         return url + (f"?{written}" if query else "")
@@ -372,11 +414,9 @@ class S3Target:
         body: bytes = b"",
         limits: Limits = SHORT,
     ) -> bytes:
-        url = self._url(file, query)
-
         def attempt(left: Limits) -> bytes:
-            headers = self._signed(method, url, body)
-            answer = call(method, url, what, left, headers=headers, body=body)
+            with self._attempt(method, file, what, query, left, body=body) as response:
+                answer = response.body(ANSWER_BYTES)
             # S3 may send the status 200 before it knows the outcome.
             if b"<Error" in answer and (said := s3_error(answer)):
                 raise (TargetBusy if may_pass(200, said) else TargetFailed)(
@@ -386,7 +426,33 @@ class S3Target:
 
         return retried(attempt, limits)
 
-    def _signed(self, method: str, url: str, body: bytes) -> Mapping[str, str]:
+    def _attempt(
+        self,
+        method: str,
+        file: str | None,
+        what: str,
+        query: Query,
+        limits: Limits,
+        *,
+        body: bytes = b"",
+        headers: Mapping[str, str] | None = None,
+        welcome: Collection[int] = (200, 201, 204),
+    ) -> AbstractContextManager[Response]:
+        """Sign a request for the bucket's region, and send it once."""
+        route = self._route()
+        url = self._url(route.endpoint, file, query)
+        return answered(
+            method,
+            url,
+            what,
+            limits,
+            headers={**self._signed(route.region, method, url, body), **(headers or {})},
+            body=body,
+            welcome=welcome,
+            on_refusal=partial(self._follow_region, route, what),
+        )
+
+    def _signed(self, region: str, method: str, url: str, body: bytes) -> Mapping[str, str]:
         from botocore.auth import S3SigV4Auth
         from botocore.awsrequest import AWSRequest
 
@@ -394,15 +460,16 @@ class S3Target:
         if body:
             digest = hashlib.md5(body, usedforsecurity=False).digest()
             request.headers["Content-MD5"] = base64.b64encode(digest).decode()
-        S3SigV4Auth(self._top._frozen(), "s3", self._account.region).add_auth(request)
+        S3SigV4Auth(self._top._frozen(), "s3", region).add_auth(request)
         return dict(request.headers.items())
 
     def _presigned(self, method: str, file: str, query: Mapping[str, str], seconds: float) -> str:
         from botocore.auth import S3SigV4QueryAuth
         from botocore.awsrequest import AWSRequest
 
-        request = AWSRequest(method, self._url(file, query))
-        keys, region = self._top._frozen(), self._account.region
+        endpoint, region = self._route()
+        request = AWSRequest(method, self._url(endpoint, file, query))
+        keys = self._top._frozen()
         S3SigV4QueryAuth(keys, "s3", region, expires=math.ceil(seconds)).add_auth(request)
         return str(request.url)
 

@@ -1,0 +1,120 @@
+"""Buckets in another region than the configured one, and buckets with versioning."""
+
+from __future__ import annotations
+
+import time
+import uuid
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
+from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.targets.s3_regions import endpoint_in
+from etcdmesos.backups.changes import Extent, Segment
+from etcdmesos.backups.manifest import Catalogue
+from etcdmesos.backups.repository import RepositoryView
+from tests.adapters.backups.aws_stand_in import PAGE, aws_stand_in
+from tests.adapters.backups.places import CLUSTER, access, send, target_of
+
+pytestmark = pytest.mark.usefixtures("quick_retries")
+
+CLUSTER_ID = "1" * 16
+
+
+@pytest.fixture
+def aws():
+    with aws_stand_in() as server:
+        yield server
+
+
+@pytest.fixture
+def place(aws):
+    bucket = access(f"s3://{uuid.uuid4().hex}", "key:secret", endpoint=aws.endpoint)
+    return evolve(bucket, s3_region="us-east-1", reread=lambda: bucket.secrets)
+
+
+@pytest.mark.parametrize("status", [301, 307, 400])
+@pytest.mark.parametrize("first", ["upload", "write", "read"])
+def test_the_first_request_finds_the_region_for_all_others(aws, place, status, first):
+    aws.region = "eu-west-1"
+    aws.wrong_region_status = status
+    aws.objects[f"{CLUSTER}/old.db"] = b"old"
+    for action in (first, "upload", "write", "read"):
+        target = target_of(place)
+        if action == "upload":
+            send(target.prepare_upload("new.db", size=1, seconds=60.0), b"snapshot")
+        elif action == "write":
+            target.below("new.log").write("1.seg", b"segment")
+        else:
+            with target.read("old.db", seconds=60.0) as blocks:
+                assert b"".join(blocks) == b"old"
+    assert sorted(aws.objects.values()) == [b"old", b"segment", b"snapshot"]
+    assert aws.signatures.count(("key", "us-east-1")) == 1
+
+
+def test_an_endpoint_that_cannot_serve_the_region_is_reported(aws, place):
+    aws.region = "eu-west-1"
+    aws.redirects_everything = True
+    with pytest.raises(TargetFailed, match=r"region eu-west-1: set .*-backup-s3-endpoint"):
+        target_of(place).files()
+    assert len(aws.signatures) == 2
+
+
+def test_an_invalid_region_is_not_followed(aws, place):
+    aws.region = "not.a.region"
+    with pytest.raises(TargetFailed, match="refused with 301"):
+        target_of(place).files()
+
+
+def test_only_the_public_endpoints_of_aws_move_with_the_region():
+    for public in ("https://s3.us-east-1.amazonaws.com", "https://s3.amazonaws.com"):
+        assert endpoint_in("eu-west-1", public) == "https://s3.eu-west-1.amazonaws.com"
+    for other in ("https://s3.us-east-1.example", "https://s3-fips.us-east-1.amazonaws.com"):
+        assert endpoint_in("eu-west-1", other) == other
+
+
+def add_logs(aws, log, backups, kept):
+    """Return the segments of each backup.  `kept` has their counts, and other logs are deleted."""
+    segments = {}
+    for number in range(backups):
+        at = 1_700_000_000 + 1800 * number
+        name = time.strftime("%Y%m%dT%H%M%SZ-0a0b0c0d-g1-e1", time.gmtime(at))
+        aws.objects[f"{CLUSTER}.logs/{name}.log/deleted.seg"] = None
+        segments[name] = tuple(
+            Extent(after=number + 1, last=number + 1, since=at + second, until=at + second + 1)
+            for second in range(kept.get(number, 0))
+        )
+        for extent in segments[name]:
+            log.write(name, Segment(cluster_id=CLUSTER_ID, extent=extent))
+    aws.signatures.clear()
+    return segments
+
+
+def test_deleted_backups_cost_no_listing_each_and_hide_no_segment(aws, place):
+    log = ChangeLog(target_of(place))
+    segments = add_logs(aws, log, 2000, kept={0: 1, 700: PAGE + 1, 701: 2, 1300: 3})
+    folders = list(log.folders())
+    assert dict(zip(folders, log.listings(folders), strict=True)) == segments
+    assert len(aws.signatures) < 40
+
+
+def test_the_log_of_a_lost_backup_is_found_among_deleted_ones(aws, place):
+    log = ChangeLog(target_of(place))
+    add_logs(aws, log, 500, kept={495: 1})
+    view = RepositoryView(Catalogue(read_at=0.0), log)
+    assert view.log_of_cluster(CLUSTER_ID).end().revision == 496
+
+    aws.objects = dict.fromkeys(aws.objects)
+    assert view.log_of_cluster(CLUSTER_ID).end().revision == 0
+    assert len(aws.signatures) < 20
+
+
+def test_a_store_that_times_out_on_many_delete_markers_is_listed_by_folder(aws, place):
+    log = ChangeLog(target_of(place))
+    segments = add_logs(aws, log, 20, kept={7: 1})
+    aws.max_markers = 1
+    assert log.listings(list(segments)) == list(segments.values())
+    aws.max_markers = 0
+    with pytest.raises(TargetFailed, match="504"):
+        log.listings(list(segments))
