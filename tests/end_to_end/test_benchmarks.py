@@ -16,6 +16,7 @@ pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
 SHORTEST = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
+    "backup_cost": ["-minutes=0.2", "ETCD"],
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "disruption": ["-only=replace", "-only=follower-cut-off", "ETCD"],
@@ -37,6 +38,7 @@ SHARED |= {f"proxy_{part}" for part in ("kubernetes", "throughput")}
 SHARED |= {f"disruption_{part}" for part in ("clusters", "writers")}
 LONG = {
     "backup",
+    "backup_cost",
     "change_log",
     "corruption",
     "disruption",

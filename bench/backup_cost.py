@@ -1,0 +1,86 @@
+"""Counts the S3 requests that backups cause in a month, with the default settings.
+
+    python bench/backup_cost.py [-minutes 10] [-requests] ETCD
+
+A real cluster of three members backs up to an S3 server in memory, while a client writes five times
+a second.  This counts the requests of one backup, and those of some minutes between two backups.
+A month has 1,440 backups and 43,200 minutes.  Deletions and the daily drill are not counted.
+"""
+
+from __future__ import annotations
+
+import argparse
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+import memory_s3
+import stand
+from repository import MEMBERS, POLL, Run, put
+
+BACKUPS_PER_MONTH = 30 * 48
+MINUTES_PER_MONTH = 30 * 24 * 60
+
+
+def measure(etcd: Path, minutes: float) -> tuple[list[str], list[str]]:
+    """Return the requests of one backup, and those of the `minutes` after it."""
+    with (
+        tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name,
+        stand.block_of_ports() as block,
+        memory_s3.running(delay=0.0) as bucket,
+        stand.mesos(folder := Path(name), MEMBERS, block) as mesos,
+    ):
+        (folder / "key").touch(0o600)
+        (folder / "key").write_text("key:secret")
+        credentials = f"-backup-credentials-file={folder}/key"
+        flags = [credentials, "-backup-url=s3://bucket/etcd", "-backup-drill-interval=0"]
+        flags += [f"-backup-s3-endpoint=http://127.0.0.1:{bucket.server_port}"]
+        flags += [stand.token_flag(folder)]
+        with stand.scheduler(mesos, etcd, MEMBERS, folder, block, *flags) as admin:
+            run = Run(bucket, admin, credentials, show_requests=False)
+            member = run.healthy()[0]
+            stand.until(lambda: stand.get(admin, "/v1/backups").get("backups"), "a backup", POLL)
+            run.await_segment(put(member))
+            run.await_pause()
+
+            bucket.requests.clear()
+            stand.ctl(admin, folder, "backup", "now", "-wait").check_returncode()
+            run.await_pause()
+            of_backup = list(bucket.requests)
+
+            bucket.requests.clear()
+            end = time.monotonic() + 60 * minutes
+            while time.monotonic() < end:
+                put(member)
+                time.sleep(0.2)
+            return of_backup, list(bucket.requests)
+
+
+def count_by_kind(requests: Sequence[str]) -> Counter[str]:
+    return Counter("LIST" if "list-type=" in line else line.split()[0] for line in requests)
+
+
+def main() -> None:
+    """Print a row for each kind of request."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("-minutes", type=float, default=10.0, help="less than 30")
+    parser.add_argument("-requests", action="store_true", help="print every request")
+    parser.add_argument("etcd", type=Path)
+    options = parser.parse_args()
+    of_backup, between_backups = measure(options.etcd.resolve(), options.minutes)
+    if options.requests:
+        print("backup", *of_backup, sep="\n    ")
+        print("between backups", *between_backups, sep="\n    ")
+    per_backup = count_by_kind(of_backup)
+    between = count_by_kind(between_backups)
+    print(f"{'':8}{'per backup':>12}{'per minute':>12}{'per month':>12}")
+    for kind in sorted(per_backup | between):
+        per_minute = between[kind] / options.minutes
+        per_month = per_backup[kind] * BACKUPS_PER_MONTH + per_minute * MINUTES_PER_MONTH
+        print(f"{kind:8}{per_backup[kind]:12}{per_minute:12.1f}{per_month:12,.0f}")
+
+
+if __name__ == "__main__":
+    main()
