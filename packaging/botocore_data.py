@@ -5,14 +5,14 @@ etcdmesos/adapters/backups/targets/aws_session.py reads these files from the arc
 
 import json
 
-from botocore.loaders import Loader
-
 SERVICES = ("sts", "sso", "sso-oidc", "signin")
 """The services that botocore's credential providers call."""
 
 
 def files() -> dict[str, bytes]:
     """Return the content of each file, by its path in the archive."""
+    from botocore.loaders import Loader  # pip builds the executor without botocore
+
     # The default search path includes ~/.aws/models, which must not affect a build.
     loader = Loader([Loader.BUILTIN_DATA_PATH], include_default_search_paths=False)
     general = ("_retry", "endpoints", "partitions", "sdk-default-configuration")

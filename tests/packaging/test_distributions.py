@@ -119,6 +119,20 @@ def test_state_machines_need_four_packages(dist: Path, tmp_path: Path) -> None:
     assert (tmp_path / "lamp.md").is_file()
 
 
+def test_the_build_imports_only_what_it_asks_pip_for() -> None:
+    """pip builds in an environment of its own, but `make dist` has all of .venv."""
+    program = """
+import importlib.metadata, sys, build_backend
+before = set(sys.modules)
+import build_bin
+providers = importlib.metadata.packages_distributions()
+used = {name.lower() for new in set(sys.modules) - before for name in providers.get(new, ())}
+print(sorted(used - set(build_backend.NEEDED)))
+"""
+    command = [sys.executable, "-c", program]
+    assert subprocess.check_output(command, cwd=ROOT / "packaging", text=True) == "[]\n"
+
+
 def test_what_debian_12_installs_for_the_build_is_found(tmp_path: Path) -> None:
     """Its pip may leave a list of sources alone, and not all of them are installed."""
     listed = tmp_path / "thing.egg-info"
