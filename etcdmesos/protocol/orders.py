@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import enum
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -321,6 +322,12 @@ class UploadTarget:
     """The size of every part but the last.  A small snapshot uses only the first parts."""
     headers: Mapping[str, str] = field(default={}, repr=False)
     """Sent with every part; never logged."""
+
+
+def server_of(url: str) -> str:
+    """Return the host and port of `url`, which are safe to log.  A file's path gives ""."""
+    match = re.match(r"https?://(?:[^/?#]*@)?([\w.:\[\]-]+)", url)
+    return match[1] if match else ""
 
 
 @frozen(kw_only=True)

@@ -10,7 +10,7 @@ from etcdmesos.protocol.orders import BackupReport, Means, Sending, UploadTarget
 READ_AT = 1_795_000_000.0
 """Unix time of every reading of the target."""
 ORIGIN = origin_of("fw-1")
-WAY = UploadTarget(means=Means.PUT, parts=("http://planted",), part_bytes=1 << 40)
+WAY = UploadTarget(means=Means.PUT, parts=("http://store:9864/?planted",), part_bytes=1 << 40)
 
 
 def name_at(age: float, origin: str = ORIGIN) -> str:

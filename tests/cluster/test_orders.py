@@ -25,7 +25,7 @@ def told(script: str) -> list[str]:
     [
         (
             "backup_before_removal_failing",
-            "backup: the backup failed: etcd-2: the target refuses it",
+            "backup: the backup failed: uploading from etcd-2 to store:9864: the target refuses it",
         ),
         ("defrag", "defrag: defragmentation freed 21.0 MiB in total"),
         ("move_leader", "move-leader: etcd-2 is now the leader"),

@@ -27,7 +27,7 @@ from etcdmesos.backups.manifest import Encryption, encrypted
 from etcdmesos.cluster.state.commands import AbandonBackup, PrepareUpload, VerifyBackup
 from etcdmesos.cluster.state.events import UploadPrepared
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.protocol.orders import Means, UploadTarget, server_of
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 
@@ -122,7 +122,8 @@ class _Upload:
         try:
             self._outcome.set_result(self._store(blocks, size))
         except EtcdMesosError as error:
-            self._outcome.set_exception(TargetFailed(f"storing the backup: {error}"))
+            server = server_of(self.way.parts[0]) or "the target"
+            self._outcome.set_exception(TargetFailed(f"storing the backup at {server}: {error}"))
         except Exception as error:
             self._outcome.set_exception(error)
 

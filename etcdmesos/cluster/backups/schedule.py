@@ -248,7 +248,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
         may_retry = not (run.is_token_retry or run.is_of_leftover)
         if is_access_denied(report.reason) and may_retry:
             return _retry_with_new_token(context, run)
-        return fail_backup(context, f"{run.member}: {report.reason}")
+        return fail_backup(context, f"{_describe_upload(run)}: {report.reason}")
     if report is not None and report.sending is Sending.SENT:
         return _finish_sending(context, member, run, settings)
     report_deadline = run.last_activity_at + settings.silence
@@ -256,6 +256,13 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
         return fail_backup(context, f"{run.member}'s executor does not answer")
     context = context.wake_by(report_deadline)
     return _send_backup_command(context, member, run, settings)
+
+
+def _describe_upload(run: BackupRun) -> str:
+    """Name both ends of the upload, because an error such as a cut connection may be either's."""
+    assert run.upload_target is not None
+    server = orders.server_of(run.upload_target.parts[0])
+    return f"uploading from {run.member} to {server}" if server else run.member
 
 
 def _send_backup_command(

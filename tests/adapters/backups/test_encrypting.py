@@ -190,7 +190,7 @@ def test_a_changed_byte_is_damage(folder: Target, tmp_path: Path, at: int) -> No
 @pytest.mark.parametrize(
     ("fault", "value", "reason"),
     [
-        ("refuse", 507, "the target rejected the upload with 507"),
+        ("refuse", 507, "at {server}: the target rejected the upload with 507"),
         ("truncate_to", 1000, "1000 bytes"),
     ],
 )
@@ -204,7 +204,7 @@ def test_a_backup_that_the_target_does_not_keep_does_not_count(fault, value, rea
             send(prepared, sent)
             failed = here.verify(prepared, sent)
             assert isinstance(failed, CommandFailed)
-            assert reason in failed.reason
+            assert reason.format(server=server.url.removeprefix("http://")) in failed.reason
             assert BackupRepository(target, CLUSTER, lambda: NOW).catalogue().backups == ()
 
 
