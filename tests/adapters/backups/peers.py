@@ -213,6 +213,8 @@ class WebHdfsHandler(Handler):
             super().take()
         elif self.query["op"] == ["RENAME"]:
             self.rename()
+        elif self.query["op"] == ["MKDIRS"]:
+            self.say(200, b'{"boolean": true}')
         else:
             self.redirect()
 
@@ -246,9 +248,9 @@ class WebHdfsHandler(Handler):
                 path.unlink(missing_ok=True)
             self.say(200, json.dumps({"boolean": there}).encode())
 
-    def redirect(self) -> None:
-        path = urlsplit(self.path).path.removeprefix("/webhdfs/v1")
-        self.say(307, Location=f"{self.server.url}/data{path}?op={self.query['op'][0]}")
+    def redirect(self, datanode: FileServer | None = None) -> None:
+        path = self.path.removeprefix("/webhdfs/v1")
+        self.say(307, Location=f"{(datanode or self.server).url}/data{path}")
 
     def inside(self) -> tuple[Path, ...]:
         folder = self.file().name + "__"
@@ -275,8 +277,14 @@ class FileServer(QuietServer):
 
     daemon_threads = False
 
-    def __init__(self, folder: Path, handler: type[Handler], certificate: Path | None) -> None:
-        super().__init__(("127.0.0.1", 0), handler)
+    def __init__(
+        self,
+        folder: Path,
+        handler: type[Handler],
+        certificate: Path | None,
+        host: str = "127.0.0.1",
+    ) -> None:
+        super().__init__((host, 0), handler)
         if certificate is not None:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate)
@@ -287,7 +295,7 @@ class FileServer(QuietServer):
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.server_address[1]}"
+        return "http://{}:{}".format(*self.server_address)
 
     def stored(self) -> dict[str, int]:
         """The size of each whole file, by the end of its path."""
@@ -300,12 +308,15 @@ class FileServer(QuietServer):
 
 @contextmanager
 def file_server(
-    folder: Path, handler: type[Handler] = Handler, certificate: Path | None = None
+    folder: Path,
+    handler: type[Handler] = Handler,
+    certificate: Path | None = None,
+    host: str = "127.0.0.1",
 ) -> Iterator[FileServer]:
     """A server that is gone, with its threads, when the `with` ends; with a `certificate` (and its
     key in the same file) it speaks HTTPS."""
     folder.mkdir(parents=True, exist_ok=True)
-    server = FileServer(folder, handler, certificate)
+    server = FileServer(folder, handler, certificate, host)
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
     thread.start()
     try:

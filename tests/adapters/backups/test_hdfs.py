@@ -70,6 +70,8 @@ class HttpFs(WebHdfsHandler):
             if free := not self.destination().exists():
                 self.file().replace(self.destination())
             self.say(200, json.dumps({"boolean": free}).encode())
+        elif self.query["op"] == ["MKDIRS"]:
+            super().take()
         elif self.query.get("data") != ["true"]:
             self.say(307, Location=f"{self.server.url}{self.path}&data=true")
         elif self.headers["Content-Type"] != "application/octet-stream":

@@ -14,8 +14,9 @@ import contextlib
 import copy
 import json
 import logging
+import re
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
@@ -26,6 +27,7 @@ from etcdmesos.adapters.backups.target import (
     SHORT,
     TargetBusy,
     TargetFailed,
+    Withheld,
     is_temporary,
     subfolder,
     temporary_name,
@@ -36,18 +38,18 @@ from etcdmesos.adapters.backups.targets.calls import (
     Query,
     all_pages,
     answered,
-    call,
     download,
     retried,
     writing,
 )
+from etcdmesos.adapters.backups.targets.datanodes import datanodes_of
 from etcdmesos.adapters.backups.targets.refusals import (
     code_of,
     webhdfs_error,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
 from etcdmesos.mesos.json_text import JsonStreamParser
-from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.protocol.orders import Means, UploadTarget, server_of
 
 log = logging.getLogger(__name__)
 
@@ -58,7 +60,13 @@ LISTING = Limits(idle=SHORT.idle, total=300.0)
 RENEW_EVERY = 3600.0
 """Seconds.  Once renewed, a delegation token is good for a day (Hadoop's default)."""
 
+# WebHDFS ignores the umask.  The cluster's folder keeps other users out.  Its contents are readable
+# by the group, because those bits also limit every ACL: without them, a site could not share them.
+_CLUSTER_FOLDER_MODE = "700"
+_SUBFOLDER_MODE = "750"
+_FILE_MODE = "640"
 
+_STORED = (200, 201, 204)
 _LISTING = "listing the folder"
 
 Entry = tuple[str, bool]
@@ -80,7 +88,9 @@ class WebHdfsTarget:
         """`namenode` is host:port of its HTTP interface, or of several, comma separated; `user` or
         `delegation` may be ""."""
         self._namenodes = namenode.split(",")
+        self._datanodes = datanodes_of(namenode)
         self._folder = quote(folder)
+        self._creates_folders = True
         self._user, self._delegation = user, delegation
         self._auth_query = {"delegation": delegation} if delegation else {"user.name": user}
         if not (user or delegation):
@@ -93,13 +103,25 @@ class WebHdfsTarget:
         subfolders, too."""
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        location = retried(partial(self._location, file, f"creating {file}"))
+        what = f"creating {file}"
+
+        def attempt(limits: Limits) -> str:
+            location = self._location(file, what, limits)
+            # The executor cannot ask for another DataNode, so check that this one responds.  A test
+            # write would be unsafe: a stalled DataNode could run it later, and empty the snapshot.
+            probe = location.replace("op=CREATE", "op=OPEN")
+            with self._ask_datanode("GET", probe, what, limits, range(200, 500)):
+                return location
+
+        location = retried(attempt)
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         """What the DataNode has answered is written."""
 
     def abandon(self, file: str, upload: UploadTarget) -> None:
+        # The DataNode may be unreachable only from the agents, or fail only when it gets data.
+        self._datanodes.exclude(upload.parts[0])
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
@@ -157,43 +179,52 @@ class WebHdfsTarget:
         return tuple(entries)
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
+        return download(partial(self._open, file), f"reading {file}", seconds)
+
+    @contextlib.contextmanager
+    def _open(self, file: str, _range: Mapping[str, str], limits: Limits) -> Iterator[Response]:
+        """Make one attempt to read `file` from its beginning."""
         what = f"reading {file}"
+        answers: list[Response] = []
+        with contextlib.ExitStack() as stack:
 
-        @contextlib.contextmanager
-        def get(_range: Mapping[str, str], limits: Limits) -> Iterator[Response]:
-            with self._asked("GET", file, what, (200, 307), limits, op="OPEN") as answer:
-                if answer.status == 200:  # HttpFS gives the content itself
-                    yield answer
-                    return
-                location = _location_in(answer, what)
-            with _at_datanode(), answered("GET", location, what, limits, welcome=CONTENT) as answer:
-                yield answer
+            def locate(exclusions: Query) -> str:
+                asked = self._asked("GET", file, what, (200, 307), limits, op="OPEN", **exclusions)
+                answers.append(answer := stack.enter_context(asked))
+                return _location_in(answer, what) if answer.status == 307 else ""
 
-        return download(get, what, seconds)
+            location = self._datanodes.choose(locate)
+            if not location:  # HttpFS sends the content itself
+                yield answers[-1]
+                return
+        with self._ask_datanode("GET", location, what, limits, CONTENT) as answer:
+            yield answer
 
     def write(self, file: str, content: bytes) -> None:
         """All steps are retried together: a rename whose answer was lost cannot be repeated."""
-        temporary = temporary_name(file)  # HDFS lists a file from its first byte on
-        what, created = f"writing {file}", False
+        what = f"writing {file}"
+        unfinished: list[str] = []
 
         def attempt(limits: Limits) -> None:
-            nonlocal created
-            location, created = self._location(temporary, what, SHORT), True
-            headers = {"Content-Type": "application/octet-stream"}
-            with _at_datanode():
-                call("PUT", location, what, limits, headers=headers, body=content)
+            # HDFS lists a file from its first byte on.  Each attempt needs its own name, because a
+            # stalled DataNode may still write to the previous one.
+            temporary = temporary_name(file)
+            location = self._location(temporary, what, SHORT)
+            unfinished.append(temporary)
+            with self._ask_datanode("PUT", location, what, limits, _STORED, content) as answer:
+                answer.body(ANSWER_BYTES)
             if not self._renamed(temporary, file, what):
                 self.delete(file)  # HttpFS does not overwrite
                 if not self._renamed(temporary, file, what):
                     raise TargetBusy(f"{what}: the NameNode did not rename {temporary}")
+            unfinished.remove(temporary)
 
         try:
             retried(attempt, writing(len(content)))
-        except TargetFailed:
-            if created:
-                with contextlib.suppress(TargetFailed):
+        finally:
+            with contextlib.suppress(TargetFailed):
+                for temporary in unfinished:
                     self.delete(temporary)
-            raise
 
     def _renamed(self, old: str, new: str, what: str) -> bool:
         destination = f"{unquote(self._folder)}/{new}"
@@ -213,6 +244,7 @@ class WebHdfsTarget:
     def nearest_existing(self) -> WebHdfsTarget:
         """Return the target for this folder if it exists, or else for its nearest parent."""
         target = copy.copy(self)
+        target._creates_folders = False
         while target._folder and not retried(target._exists):
             target._folder = target._folder.rpartition("/")[0]
         return target
@@ -234,10 +266,41 @@ class WebHdfsTarget:
         return body
 
     def _location(self, file: str, what: str, limits: Limits) -> str:
-        """Where to send a new file."""
-        query = {"op": "CREATE", "overwrite": "true"}
-        with self._asked("PUT", file, what, (307,), limits, **query) as answer:
-            return _location_in(answer, what)
+        """Return the URL to which a new file is sent, after creating its folders."""
+
+        def locate(exclusions: Query) -> str:
+            query = {"op": "CREATE", "overwrite": "true", "permission": _FILE_MODE, **exclusions}
+            with self._asked("PUT", file, what, (307,), limits, **query) as answer:
+                return _location_in(answer, what)
+
+        if self._creates_folders:
+            self._create_folder(what, limits)
+        return self._datanodes.choose(locate)
+
+    def _create_folder(self, what: str, limits: Limits) -> None:
+        """Create this folder unless it exists.  CREATE would give it the mode of its parent."""
+        mode = _CLUSTER_FOLDER_MODE
+        if self is not self._top:
+            self._top._create_folder(what, limits)
+            mode = _SUBFOLDER_MODE
+        self._call("PUT", "", what, {"op": "MKDIRS", "permission": mode}, limits)
+
+    @contextlib.contextmanager
+    def _ask_datanode(
+        self,
+        method: str,
+        location: str,
+        what: str,
+        limits: Limits,
+        welcome: Collection[int],
+        body: bytes = b"",
+    ) -> Iterator[Response]:
+        """Make one request to a DataNode.  If it fails, the error names it and retries avoid it."""
+        what = f"{what} at DataNode {server_of(location)}"
+        headers = {"Content-Type": "application/octet-stream"}
+        sent = answered(method, location, what, limits, headers=headers, body=body, welcome=welcome)
+        with self._datanodes.excluding_on_failure(location), _classifying_403(), sent as answer:
+            yield answer
 
     @contextlib.contextmanager
     def _asked(
@@ -258,7 +321,8 @@ class WebHdfsTarget:
             asked = answered(method, url, what, limits, welcome=welcome, explain=_unless_standby)
             with contextlib.ExitStack() as stack:
                 try:
-                    answer = stack.enter_context(asked)
+                    with _classifying_403():
+                        answer = stack.enter_context(asked)
                 except TargetFailed as error:
                     if isinstance(error, TargetBusy):
                         busy = True
@@ -297,13 +361,20 @@ def _parsing(what: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _at_datanode() -> Iterator[None]:
-    """A dead DataNode is worth a retry, because the NameNode may then name another."""
+def _classifying_403() -> Iterator[None]:
+    """Let Withheld pass only for a file's permissions, because it marks a backup as damaged.
+
+    Hadoop reports every IOException with 403, including safe mode and unavailable DataNodes.
+    """
     try:
         yield
-    except TargetFailed as error:
-        if isinstance(error.__cause__, RequestFailed):
-            raise TargetBusy(str(error)) from error
+    except Withheld as error:
+        message = str(error)
+        if re.search("InvalidToken|SecurityException|QuotaExceeded", message):
+            raise TargetFailed(message) from error  # a retry would not help
+        from_hadoop = "Exception" in message
+        if from_hadoop and "AccessControlException" not in message:
+            raise TargetBusy(message) from error
         raise
 
 
@@ -333,4 +404,6 @@ def _unless_standby(body: bytes) -> str:
         raise NotActive(said)
     if "InvalidToken" in said:
         return f"{said}; put a new token into -backup-credentials-file"
+    if "No active nodes" in said:
+        return f"{said}; start the DataNodes, or delete the file if they are lost"
     return said

@@ -1,0 +1,88 @@
+"""Steers WebHDFS requests away from DataNodes that have failed.
+
+A NameNode sends a client to the DataNode on the client's own machine.  If that DataNode stops, the
+NameNode keeps doing so for over ten minutes, unless the request excludes it.  An exclusion is only
+a preference: a failed DataNode is tried again if no other can serve the request.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import time
+from collections.abc import Callable, Iterator
+from functools import cache
+
+from etcdmesos.adapters.backups.target import TargetBusy, TargetFailed
+from etcdmesos.adapters.backups.targets.calls import Query
+from etcdmesos.adapters.http.client import RequestFailed
+from etcdmesos.protocol.orders import server_of
+
+log = logging.getLogger(__name__)
+
+EXCLUDE_SECONDS = 630.0
+"""By default, a NameNode declares a silent DataNode dead after this time."""
+_EXTRA_DRAWS = 4
+
+
+class DataNodes:
+    """The recent failures of one file system's DataNodes.  Any thread may use this."""
+
+    def __init__(self) -> None:
+        self._failed_at: dict[str, float] = {}
+        """By host name."""
+
+    def choose(self, ask_namenode: Callable[[Query], str]) -> str:
+        """Return the URL from `ask_namenode`, which must add its argument to the request."""
+        excluded = self._excluded()
+        draws_left = _EXTRA_DRAWS
+        while excluded:
+            try:
+                location = ask_namenode({"excludedatanodes": ",".join(excluded)})
+            except TargetBusy:
+                del excluded[0]  # perhaps all replicas are excluded
+                continue
+            # If the client's machine has no DataNode, Hadoop 2.7 picks a random one for a new file,
+            # and ignores the exclusions.
+            if _host_of(location) not in excluded or not draws_left:
+                return location
+            draws_left -= 1
+        return ask_namenode({})
+
+    def exclude(self, location: str) -> None:
+        """Avoid the DataNode of this URL for a while."""
+        self._failed_at[_host_of(location)] = time.monotonic()
+
+    @contextlib.contextmanager
+    def excluding_on_failure(self, location: str) -> Iterator[None]:
+        """Wrap a request to `location`.  Raises TargetBusy if another DataNode may succeed."""
+        try:
+            yield
+        except TargetFailed as error:
+            if not (isinstance(error, TargetBusy) or isinstance(error.__cause__, RequestFailed)):
+                raise
+            if _host_of(location) not in self._excluded():
+                log.info("avoiding a DataNode that failed", extra={"reason": str(error)})
+            self.exclude(location)
+            raise TargetBusy(str(error)) from error
+        self._failed_at.pop(_host_of(location), None)
+
+    def _excluded(self) -> list[str]:
+        """Return the hosts to avoid, starting with the oldest failure."""
+        since = time.monotonic() - EXCLUDE_SECONDS
+        failures = sorted((at, host) for host, at in self._failed_at.copy().items())
+        return [host for at, host in failures if host and at > since]
+
+
+@cache
+def datanodes_of(_namenodes: str) -> DataNodes:
+    """Return the instance that the whole process shares for these NameNodes.
+
+    Many commands open their own target, and each would otherwise wait for a silent DataNode again.
+    """
+    return DataNodes()
+
+
+def _host_of(location: str) -> str:
+    """Return the host without its HTTP port, which a NameNode would take for the transfer port."""
+    return server_of(location).rsplit(":", 1)[0]

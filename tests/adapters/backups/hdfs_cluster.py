@@ -1,0 +1,75 @@
+"""A stand-in for HDFS with three DataNodes, file modes and safe mode.
+
+Its redirects, modes and errors follow Hadoop 2.7.3, which tests/apps/test_real_hdfs.py runs.
+"""
+
+from contextlib import ExitStack, contextmanager
+from pathlib import PurePosixPath
+from urllib.parse import unquote, urlsplit
+
+from etcdmesos.adapters.backups.targets.calls import CONNECTIONS
+from tests.adapters.backups.peers import USER, WebHdfsHandler, file_server
+from tests.adapters.backups.places import access
+
+HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
+
+
+class Node(WebHdfsHandler):
+    def allowed(self, *tokens):
+        hdfs = self.server.hdfs
+        if error := hdfs.errors.get("DataNode" if self.is_data else self.query["op"][0]):
+            self.close_connection = True
+            self.complain(403, *error)
+            return False
+        return super().allowed(*tokens)
+
+    def redirect(self):
+        hdfs = self.server.hdfs
+        excluded = self.query.get("excludedatanodes", [""])[0].split(",")
+        host = next((host for host in HOSTS if host not in excluded), None)
+        if self.query["op"] == ["CREATE"]:
+            host = next(hdfs.random_choices, host or HOSTS[0])
+        if host is None:
+            self.complain(403, "IOException", "No active nodes contain this block")
+        else:
+            hdfs.redirects.append(host)
+            super().redirect(hdfs.datanodes[host])
+
+    def take(self):
+        modes = self.server.hdfs.modes
+        path = unquote(urlsplit(self.path).path).removeprefix("/webhdfs/v1").removeprefix("/data")
+        [mode] = self.query.get("permission", ["755"])
+        if self.query["op"] == ["RENAME"]:
+            modes[self.query["destination"][0]] = modes.pop(path)
+        elif self.is_data or self.query["op"] == ["MKDIRS"]:
+            for folder in reversed(PurePosixPath(path).parents):
+                modes.setdefault(str(folder), modes[str(folder.parent)] if self.is_data else mode)
+            modes.setdefault(path, mode)
+        super().take()
+
+
+class HdfsCluster:
+    def __init__(self, namenode, datanodes):
+        self.access = access(f"hdfs://{USER}@{namenode.url.removeprefix('http://')}/etcd")
+        self.datanodes = datanodes
+        self.modes = {"/": "755", "/etcd": "755"}
+        self.errors = {}
+        """The exception and message of a 403, by the NameNode's operation or for "DataNode"."""
+        self.redirects = []
+        self.random_choices = iter(())
+        """Where new files go regardless of exclusions, as for a client without a local DataNode."""
+        for server in (namenode, *datanodes.values()):
+            server.hdfs = self
+
+    def stop(self, host):
+        """The NameNode does not notice."""
+        CONNECTIONS.close()
+        self.datanodes[host].shutdown()
+        self.datanodes[host].server_close()
+
+
+@contextmanager
+def hdfs_cluster(folder):
+    with ExitStack() as stack:
+        nodes = {host: stack.enter_context(file_server(folder, Node, host=host)) for host in HOSTS}
+        yield HdfsCluster(stack.enter_context(file_server(folder, Node)), nodes)

@@ -1,0 +1,119 @@
+"""HDFS with failing DataNodes, safe mode and other users."""
+
+import pytest
+
+from etcdmesos.adapters.backups.target import TargetBusy, TargetFailed, Withheld
+from etcdmesos.adapters.backups.targets.datanodes import datanodes_of
+from etcdmesos.adapters.backups.targets.trial_write import try_writing
+from etcdmesos.adapters.backups.upload import UploadFailed, send
+from tests.adapters.backups.hdfs_cluster import HOSTS, hdfs_cluster
+from tests.adapters.backups.places import CLUSTER, LIMITS, target_of
+
+pytestmark = pytest.mark.usefixtures("quick_retries")
+
+NEAREST = HOSTS[0]
+
+
+@pytest.fixture
+def hdfs(tmp_path):
+    datanodes_of.cache_clear()  # an earlier test may have used the same port
+    with hdfs_cluster(tmp_path) as started:
+        yield started
+
+
+def write(hdfs):
+    target_of(hdfs.access).write("x.db", b"data")
+
+
+def read(hdfs):
+    with target_of(hdfs.access).read("x.db", seconds=60.0) as blocks:
+        assert b"".join(blocks) == b"data"
+
+
+def upload(hdfs):
+    target = target_of(hdfs.access)
+    prepared = target.prepare_upload("x.db", size=4, seconds=60.0)
+    try:
+        send(iter([b"data"]), 4, prepared, LIMITS)
+    except UploadFailed:
+        target.abandon("x.db", prepared)
+        raise
+
+
+@pytest.mark.parametrize("operation", [read, write, upload])
+def test_a_stopped_datanode_is_tried_once_and_named(hdfs, operation, caplog):
+    caplog.set_level("INFO", "etcdmesos")
+    write(hdfs)
+    hdfs.redirects.clear()
+    hdfs.stop(NEAREST)
+    operation(hdfs)
+    read(hdfs)
+    assert hdfs.redirects.count(NEAREST) == 1
+    [logged] = caplog.records
+    assert f"DataNode {NEAREST}:" in logged.reason
+
+    for host in HOSTS[1:]:
+        hdfs.stop(host)
+    with pytest.raises(TargetBusy, match=r"x.db at DataNode 127.0.0.\d:\d+: connection refused$"):
+        operation(hdfs)
+
+
+def test_uploads_avoid_the_datanode_of_a_failed_upload(hdfs):
+    hdfs.datanodes[NEAREST].faults.refuse = 500
+    with pytest.raises(UploadFailed):
+        upload(hdfs)
+    upload(hdfs)
+    hdfs.random_choices = iter([NEAREST, NEAREST])
+    upload(hdfs)
+
+
+def test_excluded_datanodes_are_used_when_no_other_is_left(hdfs):
+    write(hdfs)
+    hdfs.stop(NEAREST)
+    hdfs.errors["DataNode"] = "IOException", "planted"
+    with pytest.raises(TargetBusy):
+        read(hdfs)
+    hdfs.errors.clear()
+    read(hdfs)
+
+
+@pytest.mark.parametrize(
+    ("where", "exception", "message", "expected"),
+    [
+        ("OPEN", "SafeModeException", "Name node is in safe mode.", TargetBusy),
+        ("DataNode", "RemoteException", "Name node is in safe mode.", TargetBusy),
+        ("OPEN", "IOException", "No active nodes contain this block", TargetBusy),
+        ("OPEN", "InvalidToken", "token is expired", TargetFailed),
+        ("OPEN", "AccessControlException", "Permission denied", Withheld),
+    ],
+)
+def test_a_403_counts_against_a_file_only_if_access_is_denied(
+    hdfs, where, exception, message, expected
+):
+    """Listings and checks mark a backup as damaged if one of its files is Withheld."""
+    write(hdfs)
+    hdfs.errors[where] = exception, message
+    with pytest.raises(TargetFailed, match=message) as caught:
+        read(hdfs)
+    assert caught.type is expected
+
+
+@pytest.mark.parametrize("existing", [{}, {"/etcd/demo": "755"}])
+def test_new_files_and_folders_are_private(hdfs, existing):
+    hdfs.modes |= existing
+    target_of(hdfs.access).below("x.log").write("1.seg", b"data")
+    upload(hdfs)
+    assert hdfs.modes == {
+        "/": "755",
+        "/etcd": "755",
+        "/etcd/demo": "700",
+        "/etcd/demo/x.db": "640",
+        "/etcd/demo/x.log": "750",
+        "/etcd/demo/x.log/1.seg": "640",
+        **existing,
+    }
+
+
+def test_check_creates_no_folder(hdfs):
+    try_writing(hdfs.access, CLUSTER)
+    assert "/etcd/demo" not in hdfs.modes
