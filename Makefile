@@ -143,9 +143,9 @@ test-long: all run-mesos ## run the slow tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: test-apps
-test-apps: all etcd mesos ## run kube-apiserver and Patroni on a real cluster through failures (AUTH=on|off PYTEST_FLAGS=)
+test-apps: all etcd mesos zookeeper ## run kube-apiserver, Patroni and HDFS with a real cluster through failures (AUTH=on|off PYTEST_FLAGS=)
 	@$(PYTHON) packaging/debian.py ip nft
-	@for app in kubernetes postgresql patroni; do .venv/bin/python packaging/fetch_apps.py $$app >/dev/null || exit; done
+	@for app in kubernetes postgresql patroni hdfs; do .venv/bin/python packaging/fetch_apps.py $$app >/dev/null || exit; done
 	@for auth in $(or $(AUTH),off on); do AUTH=$$auth .venv/bin/python -m tests.apps.run $(PYTEST_FLAGS) || exit; done
 
 .PHONY: chaos

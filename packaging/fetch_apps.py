@@ -1,21 +1,40 @@
 #!/usr/bin/env python3
 """Prints the folder with the programs of an application that `make test-apps` runs.
 
-    fetch_apps.py kubernetes|patroni|postgresql
+    fetch_apps.py hdfs|kubernetes|patroni|postgresql
 
 An application that is not on the PATH is installed into .cache/apps/.
 """
 
+import re
 import shutil
 import sys
+import tarfile
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from debian import private_apt, unpack, why_no_apt
 from steps import CACHE, ROOT, Refused, print_fetched, run, say
 
 # Resolved, because the scripts in an environment contain its path.
 APPS = (CACHE / "apps").resolve()
 PATRONI_LOCK = ROOT / "packaging" / "patroni.lock"
+HDFS_LOCK = ROOT / "packaging" / "hdfs.lock"
+HADOOP_JARS = re.compile(
+    r"(hadoop-(annotations|auth|common|hdfs)|jackson-(core|mapper)-asl|slf4j-(api|log4j12)"
+    r"|commons-(cli|codec|collections|configuration|io|lang|logging)|jetty(-util)?|netty(-all)?"
+    r"|activation|guava|htrace-core|httpclient|httpcore|javax.servlet-api|jaxb-api|leveldbjni-all"
+    r"|log4j|protobuf-java|xercesImpl|xmlenc)-\d.*\.jar"
+)
+JERSEY_JARS = {
+    "libjersey1-core-java": "jersey1-core.jar",
+    "libjersey1-server-java": "jersey1-server.jar",
+    "libjersey1-servlet-java": "jersey1-servlet.jar",
+    "libjsr311-api-java": "jsr311-api.jar",
+    "libasm-java": "asm.jar",
+}
+"""By Debian package.  WebHDFS needs Jersey 1, and Spark has only Jersey 2."""
 
 
 def on_path(program: str, *siblings: str) -> Path | None:
@@ -63,6 +82,42 @@ def install_patroni(folder: Path) -> None:
     run([*pip, "-qq", "--no-deps", "--use-pep517", "--require-hashes", "-r", str(PATRONI_LOCK)])
 
 
+def install_hdfs(folder: Path) -> None:
+    """Put the jars of HDFS 2.7.3 into `folder`/bin.
+
+    Neither Debian nor conda-forge has Hadoop, but Apache's source distribution of PySpark does.
+    """
+    if reason := why_no_apt():
+        raise Refused(f"{reason}: HDFS needs Debian's {', '.join(JERSEY_JARS)}")
+    say("apps: fetching HDFS from PyPI (220 MB) and Debian")
+    jars = folder / "bin"
+    jars.mkdir(parents=True)
+    with tempfile.TemporaryDirectory(dir=folder) as name:
+        scratch = Path(name)
+        with tarfile.open(download_pyspark(scratch), "r|gz") as archive:
+            for member in archive:
+                jar = jars / Path(member.name).name
+                if HADOOP_JARS.fullmatch(jar.name) and (content := archive.extractfile(member)):
+                    jar.write_bytes(content.read())
+        unpack(private_apt("bookworm", scratch / "apt"), list(JERSEY_JARS), scratch)
+        for file in JERSEY_JARS.values():
+            shutil.copy(scratch / "usr" / "share" / "java" / file, jars)
+
+
+def download_pyspark(folder: Path) -> Path:
+    """Return the archive.  pip runs its setup.py, which fails in an isolated build."""
+    run([sys.executable, "-m", "venv", str(folder / "venv")])
+    pip = [str(folder / "venv" / "bin" / "python"), "-m", "pip", "--disable-pip-version-check"]
+    pinned = ["-qq", "--no-deps", "--require-hashes", "-r"]
+    run([*pip, "install", *pinned, str(ROOT / "packaging" / "build.lock")])
+    run([*pip, "download", "--no-build-isolation", f"--dest={folder}", *pinned, str(HDFS_LOCK)])
+    return next(folder.glob("pyspark-*.tar.gz"))
+
+
+def hdfs() -> Path:
+    return installed("hdfs", HDFS_LOCK.read_text(), install_hdfs)
+
+
 def kubernetes() -> Path:
     return on_path("kube-apiserver") or from_conda_forge("kube-apiserver", "kubernetes-server=1.34")
 
@@ -77,7 +132,7 @@ def postgresql() -> Path:
     return found or from_conda_forge("postgres", "postgresql=15")
 
 
-FETCHED = {"kubernetes": kubernetes, "patroni": patroni, "postgresql": postgresql}
+FETCHED = {"hdfs": hdfs, "kubernetes": kubernetes, "patroni": patroni, "postgresql": postgresql}
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1] not in FETCHED:

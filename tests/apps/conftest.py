@@ -1,6 +1,6 @@
 """One cluster with TLS and both applications.  Each application process has its own proxy.
 
-A run can create the hosts' network only once, so all tests must be in one module.
+A run can create the hosts' network only once, so all tests of this cluster must be in one module.
 """
 
 from contextlib import contextmanager
@@ -24,11 +24,18 @@ from tests.end_to_end.schedulers import on
 HOSTS = 7
 """Three for the members, one for a replacement, and three that vanish."""
 
+# The backup target has nothing to do with etcd's users, so one run is enough.
+collect_ignore = ["test_real_hdfs.py"] if AUTH == "on" else []
+
+
+@pytest.fixture(scope="session", autouse=True)
+def own_network():
+    if not isolated():
+        pytest.fail("these tests need their own network: run `make test-apps`", pytrace=False)
+
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory):
-    if not isolated():
-        pytest.fail("these tests need their own network: run `make test-apps`", pytrace=False)
     if not real_mesos.here():
         pytest.fail("these tests need Apache Mesos: run `make mesos`", pytrace=False)
     folder = tmp_path_factory.mktemp("apps")
@@ -90,7 +97,7 @@ def database(etcd):
             yield client
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def report(kubernetes, database):
     """Prints what the applications' clients saw during each test."""
     lists = kubernetes.informer.lists

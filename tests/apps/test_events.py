@@ -10,6 +10,8 @@ from tests.apps.kubernetes import PREFIX
 from tests.end_to_end.credentials import user_flag
 from tests.end_to_end.reseeds import stopped
 
+pytestmark = pytest.mark.usefixtures("report")
+
 
 @pytest.fixture
 def check_undisturbed(kubernetes, database):
