@@ -67,10 +67,10 @@ def fill(tree: Path) -> None:
     for name, text in runpy.run_path(str(UNITS))["debian_units"]().items():
         (units / name).write_text(text)
         (units / name).chmod(0o644)
-    put(SOURCE / "default", tree / "etc/default/etcd-mesos")
-    put(SOURCE / "postinst", tree / "DEBIAN/postinst", 0o755)
+    put(SOURCE / "default", tree / "usr/share/etcd-mesos/default")
+    for script in ("postinst", "prerm", "postrm"):
+        put(SOURCE / script, tree / "DEBIAN" / script, 0o755)
     put(ROOT / "LICENSE", tree / "usr/share/doc/etcd-mesos/copyright")
-    (tree / "DEBIAN/conffiles").write_text("/etc/default/etcd-mesos\n")
     (tree / "DEBIAN/control").write_text(
         CONTROL.format(version=write_version(), architecture=said("dpkg", "--print-architecture"))
     )

@@ -95,6 +95,7 @@ _LOST_WRITES = "etcdmesos.cli.ctl.lost_writes"
 _OPERATIONS = "etcdmesos.cli.ctl.operations"
 _RESTORE = "etcdmesos.cli.ctl.restore"
 _STATUS = "etcdmesos.cli.ctl.status"
+_UNITS = "etcdmesos.cli.ctl.units"
 
 _INSPECT = (
     Command("status", _STATUS, "show whether clients can write, and what happens next",
@@ -278,6 +279,10 @@ _SET_UP = (
             "scheduler is written to the configuration.  No file is overwritten.",
             example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
             "-backup-url=s3://backups/etcd", offline=True),
+    Command("units", _UNITS, "update the systemd units in a folder from init", ("dir",),
+            details="Run it after an upgrade, and after you change a path in the configuration.  "
+            "A unit keeps its user, and its previous text is saved as UNIT.old.",
+            example="/etc/etcd-mesos/shop", offline=True),
     Command("check", _CHECK, "test the configuration of a scheduler or a proxy",
             more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
             details="Run it on that program's machine, as its user.  It accepts the program's "
@@ -361,8 +366,13 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from etcdmesos.cli.logs import complain
 
     from .connection import admin_client
+    from .local_scheduler import local_defaults
     from .output import Output
 
+    if not (command.offline or values["config"] or "admin" in values.settings):
+        for key, value in local_defaults(values["admin"]).items():
+            if key.replace("_", "-") not in values.settings:
+                values[key] = value
     if command.module != _CHECK:  # which has these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             complain(f"warning: {warning}")

@@ -39,8 +39,7 @@ def read(
     settings = config_file.read(KEYS, path)
     if command.offline:
         return {name: settings[name] for name in settings if name not in _OF_THE_CONNECTION}
-    flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ABOUT_THE_ADMIN_INTERFACE]
-    scheduler = f.values_of(flags, settings | f.from_environment(flags, environment))
+    scheduler = _scheduler_values(settings, environment)
     settings = dict(_credentials(scheduler)) | settings
     if "admin" not in {*settings, *overrides}:
         with scheduler.locating_errors():
@@ -48,6 +47,21 @@ def read(
     if f.variables(environment).get(TOKEN_VARIABLE):
         settings.pop("token-file", None)
     return settings
+
+
+def local_connection(path: str, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return -admin and -admin-ca-file for a scheduler on this machine.
+
+    `path` is its -config, or "", and `environment` has its variables.  Raises EtcdMesosError.
+    """
+    scheduler = _scheduler_values(config_file.read(KEYS, path) if path else {}, environment)
+    ca_file = scheduler["ca_cert_file"] if scheduler["admin_tls"] else ""
+    return {"admin": _address(scheduler), "admin_ca_file": ca_file}
+
+
+def _scheduler_values(settings: dict[str, Setting], environment: Mapping[str, str]) -> FlagValues:
+    flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ABOUT_THE_ADMIN_INTERFACE]
+    return f.values_of(flags, settings | f.from_environment(flags, environment))
 
 
 def _credentials(scheduler: FlagValues) -> Iterator[tuple[str, Setting]]:

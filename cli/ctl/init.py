@@ -46,7 +46,7 @@ def init(_client: Client, values: FlagValues, output: Output) -> None:
     document = {
         "folder": str(folder.path),
         "files": list(folder.files),
-        "keep_off_site": list(folder.off_site),
+        "keep_off_site": list(folder.files),
         "proxy_files": list(folder.proxy_files),
         "record": folder.record_url,
         "service_user": account.name,
@@ -81,9 +81,10 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
     yield Line(f"The systemd units run as {account.name}, who owns the secrets.{advice}")
     yield Line(f"The members run as {folder.members_user}, who must exist on every agent.")
     yield Line()
-    yield Line("Keep copies of these files off site, and apart from the backups:", BOLD)
-    width = max(map(len, folder.off_site))
-    yield from (Line(f"  {name:<{width}}  {why}") for name, why in folder.off_site.items())
+    yield Line("Keep a copy of all these files off site, and apart from the backups.", BOLD)
+    yield Line("scheduler.yaml locates the backups.  Without backup.key, none can be restored.")
+    if folder.restore_also_needs:
+        yield Line(f"A restore at another site also needs {folder.restore_also_needs}.")
     yield Line()
     yield Line(f"The scheduler stores its record in {folder.record_url}.")
     if folder.record_url.startswith("zk://"):

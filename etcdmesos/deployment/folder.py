@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -11,36 +11,21 @@ from attrs import fields_dict, frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
-from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.certificates.contents import CLIENT_LIFETIME, client_contents
 from etcdmesos.config.master import MasterConfig
-from etcdmesos.config.programs import own_folder
 from etcdmesos.config.proxy import ProxyConfig
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.target import target_url
-from etcdmesos.deployment import systemd
 from etcdmesos.deployment.account import Account, Action
 from etcdmesos.deployment.config_text import PROXY, SCHEDULER, FlagTexts, config_text
 from etcdmesos.deployment.new_files import NewFiles, all_or_nothing
 from etcdmesos.deployment.plan import Plan, file_name, plan, with_defaults
+from etcdmesos.deployment.services import Service
 from etcdmesos.errors import BadUsage
 
 Parse = Callable[[FlagTexts], SchedulerConfig]
 """Parses settings as the scheduler does.  Raises BadUsage."""
-
-
-@frozen(kw_only=True)
-class Service:
-    """The paths for one daemon."""
-
-    program: Path
-    config: Path
-    unit: Path
-
-    @property
-    def command(self) -> tuple[str, str]:
-        return str(self.program), f"-config={self.config}"
 
 
 @frozen(kw_only=True)
@@ -56,7 +41,8 @@ class ClusterFolder:
     proxy_files: tuple[str, ...]
     copies: Mapping[str, str]
     """The original's path for each file that was copied."""
-    off_site: Mapping[str, str]
+    restore_also_needs: str
+    """What a restore at another site needs besides `files`, or ""."""
     proxy_valid_until: float
 
 
@@ -75,20 +61,18 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
         new.file(folder / "proxy.crt", issued.certificate)
         new.file(folder / "proxy.key", issued.key, private=True)
 
-        proxy, proxy_settings = _service(folder, name, "proxy"), _proxy_settings(planned, chosen)
-        command = systemd.command_line(*proxy.command)
-        new.file(proxy.unit, systemd.proxy_unit(command, cluster=name, user=account.name).encode())
+        proxy_settings = _proxy_settings(planned, chosen)
+        proxy = Service.of_proxy(folder, name, proxy_settings)
+        new.file(proxy.unit, proxy.unit_text(account.name).encode())
         new.file(proxy.config, config_text(proxy.program.name, PROXY, proxy_settings).encode())
 
-        scheduler = _service(folder, name, "scheduler")
         settings = {**planned.settings, "backup-public-key": _public_keys(setup)}
-        command = systemd.command_line(*scheduler.command)
-        unit = systemd.scheduler_unit(command, cluster=name, user=account.name, configured=settings)
-        new.file(scheduler.unit, unit.encode())
+        scheduler = Service.of_scheduler(folder, setup.config, settings)
+        new.file(scheduler.unit, scheduler.unit_text(account.name).encode())
         # This file is the last, so that no scheduler can start from an unfinished folder.
         text = config_text(scheduler.program.name, SCHEDULER, settings)
         new.file(scheduler.config, text.encode())
-        _give_access(new, account, scheduler, _written_folders(setup.config, settings))
+        _give_access(new, account, scheduler)
     proxy_files = (str(value) for flag, value in proxy_settings.items() if flag.endswith("-file"))
     return ClusterFolder(
         path=folder,
@@ -99,17 +83,19 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
         files=tuple(sorted(path.name for path in new.files)),
         proxy_files=(proxy.config.name, *proxy_files, proxy.unit.name),
         copies={file_name(flag): str(chosen[flag]) for flag in planned.files if flag in chosen},
-        off_site=planned.off_site,
+        restore_also_needs=_restore_also_needs(setup.config),
         proxy_valid_until=min(now + CLIENT_LIFETIME, authority.chain_until),
     )
 
 
-def _service(folder: Path, cluster: str, daemon: str) -> Service:
-    return Service(
-        program=own_folder() / f"etcd-mesos-{daemon}",
-        config=folder / f"{daemon}.yaml",
-        unit=folder / f"etcd-mesos-{daemon}-{cluster}.service",
-    )
+def _restore_also_needs(config: SchedulerConfig) -> str:
+    target = target_url(config)
+    assert target is not None
+    if target.scheme == "file":
+        return f"the backups in {target.path}"
+    if target.scheme == "s3" and not config.backup_credentials_file:
+        return "credentials for S3, because -backup-credentials-file is not set"
+    return ""
 
 
 def _write_secrets(
@@ -151,18 +137,8 @@ def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
     }
 
 
-def _written_folders(config: SchedulerConfig, settings: FlagTexts) -> Iterator[Path]:
-    if (target := target_url(config)) and target.scheme == "file":
-        yield Path(target.path, config.cluster_name)
-    if config.zk_framework_persist.startswith("file:"):
-        yield directory_of(config.zk_framework_persist) / config.framework
-    yield from (Path(str(settings[flag])) for flag in settings if flag.endswith(("-dir", "_dir")))
-
-
-def _give_access(
-    new: NewFiles, account: Account, scheduler: Service, folders: Iterator[Path]
-) -> None:
-    """Create the `folders` that the account could not create, and verify its access."""
+def _give_access(new: NewFiles, account: Account, scheduler: Service) -> None:
+    """Create the scheduler's folders that the account could not create, and verify its access."""
     if account.is_current:
         return  # `check` reports what is missing, and this process could not repair it
 
@@ -175,7 +151,7 @@ def _give_access(
 
     require("read", scheduler.config)
     require("run", scheduler.program)
-    for folder in folders:
+    for folder in scheduler.written:
         if not account.can("write", nearest_existing(folder)):
             new.folder(folder, private=True)
             require("write", folder)

@@ -34,12 +34,6 @@ _FILE_NAMES = {
     "ca-key-file": "ca.key",
     "backup-private-key-file": "backup.key",
 }
-_IRREPLACEABLE = {
-    "backup-private-key-file": "without it, no backup can be restored",
-    "ca-key-file": "without it, no member or client can get a certificate",
-    "ca-cert-file": "it belongs to ca.key",
-    "zk-authentication-file": "without it, no scheduler can change the record",
-}
 
 
 def file_name(flag: str) -> str:
@@ -54,11 +48,6 @@ class Plan:
     settings: FlagTexts
     files: Mapping[str, bytes] = field(repr=False)
     """By flag."""
-
-    @property
-    def off_site(self) -> dict[str, str]:
-        """The files that must survive the loss of all schedulers, each with the reason."""
-        return {file_name(flag): why for flag, why in _IRREPLACEABLE.items() if flag in self.files}
 
 
 def with_defaults(chosen: FlagTexts) -> FlagTexts:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import PurePath
 
 SERVICE_USER = "etcd-mesos"
 
@@ -16,23 +17,61 @@ _UNIT = """\
 Description={description}
 Wants=network-online.target
 After=network-online.target
-# Never stop restarting this service.
+{mounts}# Never stop restarting this service.
 StartLimitIntervalSec=0
 
 [Service]
+Type=notify
 User={user}
 UMask=0077
 CacheDirectory=etcd-mesos
 # systemd before 240 does not pass the cache directory to the program.
 Environment=XDG_CACHE_HOME=/var/cache
 {directives}ExecStart={command}
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+# A start that times out is retried, too.  Status 2 means that a setting is invalid.
+TimeoutStartSec=90
 Restart=on-failure
 RestartPreventExitStatus=2
 RestartSec=5
+# Keep running if the kernel kills a child process, such as the etcd of a restore drill.
+OOMPolicy=continue
 
+{hardening}
 [Install]
 WantedBy=multi-user.target
 """
+
+# PrivateTmp= is left out, because it would hide the file of `restore file:///tmp/snapshot.db`.
+# The filter lists what is denied, because systemd before 239 does not know @system-service.
+_HARDENING = """\
+NoNewPrivileges=yes
+# This grants nothing.  It limits User=root to ports and to the files of the members' user.
+CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_FOWNER CAP_NET_BIND_SERVICE
+LockPersonality=yes
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+RestrictNamespaces=yes
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+SystemCallArchitectures=native
+SystemCallErrorNumber=EPERM
+SystemCallFilter=~@clock @cpu-emulation @debug @module @mount @obsolete @raw-io @reboot @swap
+"""
+_READ_ONLY_TREES = {
+    "ProtectSystem=full": ("/boot", "/efi", "/etc", "/usr"),
+    "ProtectHome=read-only": ("/home", "/root", "/run/user"),
+}
+
+WrittenFolders = Sequence[PurePath] | None
+"""The folders that a daemon's settings make it write to, or None if the settings are unknown."""
 
 
 def scheduler_unit(
@@ -42,6 +81,7 @@ def scheduler_unit(
     user: str = SERVICE_USER,
     directives: Sequence[str] = (),
     configured: Mapping[str, object] = {},
+    written: WrittenFolders = None,
 ) -> str:
     """Return a scheduler's unit.  It sets no flag that would override one in `configured`."""
     folder = f"etcd-mesos/{cluster}".rstrip("/")
@@ -52,33 +92,63 @@ def scheduler_unit(
     }
     flags = [f"-{name}={value}" for name, value in defaults.items() if name not in configured]
     folders = (f"LogsDirectory={folder}", f"StateDirectory={folder}")
-    return _unit("Scheduler", cluster, user, " ".join([command, *flags]), (*folders, *directives))
+    command = " ".join([command, *flags])
+    return _unit("Scheduler", cluster, user, command, (*folders, *directives), written=written)
 
 
 def proxy_unit(
-    command: str, *, cluster: str = "", user: str = SERVICE_USER, directives: Sequence[str] = ()
+    command: str,
+    *,
+    cluster: str = "",
+    user: str = SERVICE_USER,
+    directives: Sequence[str] = (),
+    written: WrittenFolders = None,
 ) -> str:
     """Return a proxy's unit."""
-    return _unit("Local proxy", cluster, user, command, directives)
+    return _unit("Local proxy", cluster, user, command, directives, written=written)
 
 
-def _unit(daemon: str, cluster: str, user: str, command: str, directives: Sequence[str]) -> str:
+def _unit(
+    daemon: str,
+    cluster: str,
+    user: str,
+    command: str,
+    directives: Sequence[str],
+    *,
+    written: WrittenFolders,
+) -> str:
     subject = f"the etcd cluster {cluster}" if cluster else "an etcd cluster"
     return _UNIT.format(
         description=f"{daemon} of {subject} on Mesos",
+        mounts="".join(f"RequiresMountsFor={_quoted(str(path))}\n" for path in written or ()),
         user=user,
         directives="".join(f"{line}\n" for line in directives),
         command=command,
+        hardening=_HARDENING + "".join(f"{line}\n" for line in _read_only_directives(written)),
     )
+
+
+def _read_only_directives(written: WrittenFolders) -> Iterator[str]:
+    """Protect the trees that the daemon is known not to write to.
+
+    ReadWritePaths= would be narrower, but it cannot name a folder that the daemon creates later.
+    """
+    if written is None:
+        return
+    for directive, trees in _READ_ONLY_TREES.items():
+        if not any(folder.is_relative_to(tree) for folder in written for tree in trees):
+            yield directive
 
 
 def command_line(program: str, *arguments: str) -> str:
     """Return a value for ExecStart= in which systemd expands and splits nothing."""
     words = (program, *(argument.replace("$", "$$") for argument in arguments))
-    return " ".join(
-        word if re.fullmatch(r"[\w/.=-]+", word) else json.dumps(word, ensure_ascii=False)
-        for word in words
-    ).replace("%", "%%")
+    return " ".join(map(_quoted, words))
+
+
+def _quoted(word: str) -> str:
+    text = word if re.fullmatch(r"[\w/.=-]+", word) else json.dumps(word, ensure_ascii=False)
+    return text.replace("%", "%%")
 
 
 def debian_units() -> dict[str, str]:

@@ -12,6 +12,7 @@ import pytest
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.config.scheduler_warnings import warnings
+from etcdmesos.config.target import target_access
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import AS_ME, command_of, init, tree
@@ -36,11 +37,24 @@ def test_a_moved_folder_has_tls_and_decryptable_backups_without_warnings(tmp_pat
     assert setup.backups.public_keys == (age.public_key_of(private),)
     assert setup.config.zk_framework_persist == "zk://zk1:2181,zk2:2181/dc/etcd-mesos-shop"
     assert (warnings(setup.config), setup.config.volume_size) == ([], 0)
-    off_site = output.partition("off site")[2].partition("\n\n")[0]
-    assert {"backup.key", "ca.key", "zk-authentication"} <= set(off_site.split())
+    assert "Keep a copy of all these files off site" in output
+    assert "also needs credentials for S3" in output
     public = output + "".join(p.read_text() for p in folder.iterdir() if p.name not in SECRETS)
     for secret in (private, setup.admin_tokens[""], setup.record_zookeeper.password, "PRIVATE KEY"):
         assert secret not in public
+
+
+def test_the_off_site_files_have_the_targets_url_endpoint_and_secret(tmp_path):
+    east, west = tmp_path / "east", tmp_path / "west"
+    east.mkdir()
+    west.mkdir()
+    (east / "s3.key").write_text("KEY:SECRET")
+    target = (f"-backup-credentials-file={east}/s3.key", "-backup-s3-endpoint=https://s3.example")
+    for name in json.loads(init(east, *FLAGS, *target, "-output=json"))["keep_off_site"]:
+        shutil.copy(east / name, west)
+    access = target_access(read(east).config)
+    shutil.rmtree(east)
+    assert target_access(read(west).config) == access
 
 
 @pytest.mark.parametrize("umask", [0o000, 0o077, 0o777])
@@ -150,7 +164,7 @@ def test_the_operators_files_are_copied_and_their_public_key_is_added(tmp_path):
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
 def test_systemd_accepts_the_units(tmp_path):
     folder = tmp_path / "100% $mine"
-    run(CTL, "init", folder, *FLAGS)
+    run(CTL, "init", folder, *FLAGS, f"-scratch-dir={folder}/scratch")
     units = sorted(folder.glob("*.service"))
     verified = execute("systemd-analyze", "verify", *units)
     assert verified.returncode == 0, verified.stderr

@@ -5,11 +5,12 @@ import os
 import pwd
 import re
 import shlex
+import shutil
 import uuid
 from contextlib import ExitStack, closing
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
-from tests import real_zookeeper
+from tests import real_mesos, real_zookeeper
 from tests.deployment.commands import register_master
 from tests.end_to_end import diagnosis
 from tests.end_to_end.commands import execute, run
@@ -30,7 +31,7 @@ def readme_commands(**addresses):
     return [shlex.split(line, comments=True) for line in lines]
 
 
-def follow_the_readme(folder, master, inside, programs):
+def follow_the_readme(folder, mesos, inside, programs):
     """`inside` is the prefix of commands that can see the installed `programs`."""
     url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
     init, check, start, proxy = readme_commands(master=url, backup_url=f"file://{folder}/backups")
@@ -64,8 +65,8 @@ def follow_the_readme(folder, master, inside, programs):
 
     with closing(ZooKeeperSession(url)) as session, ExitStack() as stack:
         stack.push(lambda error, *_: diagnosis.tell(daemons, folder) if error else None)
-        register_master(session, url.path, master)
-        run(*shell, *variables, *init)
+        register_master(session, url.path, mesos.master.address)
+        off_site = json.loads(run(*shell, *variables, *init, "-output=json"))["keep_off_site"]
         assert "mycluster is new" in run(*shell, *check)
         scheduler = launch(*start)
         until(lambda: execute(*ctl, "status").returncode == 0, "the scheduler answers", pause=1.0)
@@ -93,3 +94,26 @@ def follow_the_readme(folder, master, inside, programs):
         run(*ctl, "backup", "now", "-wait")
         run(*ctl, "backup", "verify")
         until(lambda: ask("status")["findings"] == [], "no finding", pause=1.0)
+
+        # The site is lost.  Another one has only the backups and the off-site files.
+        for daemon in daemons:
+            daemon.process.kill()
+        mesos.stop()
+        west = stack.enter_context(real_mesos.mesos(folder / "west", agents=1))
+        register_master(session, f"/west{url.path}", west.master.address)
+        configure_west(folder / "mycluster", off_site, url.path.removesuffix("mesos"))
+        assert drill.stem in run(*ctl, "backup", "list")
+        launch(*start, "-cluster-size=1", f"-restore-from=file://{folder}/backups/mycluster/latest")
+        launch(*proxy, f"-listen-client-urls={endpoint}")
+        get = (*put[:2], "get", "key", "--print-value-only")
+        until(lambda: execute(*get).stdout == "value\n", "the restored key", pause=0.5)
+
+
+def configure_west(folder, off_site, east_znode):
+    """Reduce `folder` to the off-site files, and replace the addresses as the guide says."""
+    texts = {name: (folder / name).read_text() for name in off_site}
+    shutil.rmtree(folder)
+    folder.mkdir()
+    for name, text in texts.items():
+        (folder / name).touch(0o600)
+        (folder / name).write_text(text.replace(east_znode, f"/west{east_znode}"))

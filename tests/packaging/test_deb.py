@@ -1,5 +1,6 @@
 """The package for Debian: what it installs works together."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -24,9 +25,9 @@ def package(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def installed(package, tmp_path_factory):
-    """The files of the package, as they would lie below /."""
+    """The files of the package, as they would lie below /, and its scripts in DEBIAN."""
     root = tmp_path_factory.mktemp("root")
-    subprocess.run(["dpkg-deb", "-x", package, root], check=True, timeout=60)
+    subprocess.run(["dpkg-deb", "--raw-extract", package, root], check=True, timeout=60)
     return root
 
 
@@ -46,8 +47,8 @@ def test_units_start_what_is_installed(installed):
         program = re.search(r"^ExecStart=/(\S+)", text, re.MULTILINE)[1]
         shown = subprocess.run([installed / program, "-version"], capture_output=True, timeout=30)
         assert shown.returncode == 0, shown.stderr
-        settings = re.search(r"^EnvironmentFile=/(\S+)", text, re.MULTILINE)[1]
-        assert (installed / settings).is_file()
+        assert "\nEnvironmentFile=/etc/default/etcd-mesos\n" in text
+        assert not re.search("Protect(System|Home)", text), "that file may name any folder"
 
 
 @pytest.mark.parametrize(("daemon", "other"), [("scheduler", "proxy"), ("proxy", "scheduler")])
@@ -55,8 +56,74 @@ def test_every_setting_is_a_flag_of_its_daemon(installed, daemon, other):
     """Also those that are only suggested.  A section without a heading applies to both daemons."""
     program = installed / f"usr/bin/etcd-mesos-{daemon}"
     usage = subprocess.run([program, "-help"], capture_output=True, text=True, timeout=30).stdout
-    sections = (installed / "etc/default/etcd-mesos").read_text().split("\n\n")
+    sections = (installed / "usr/share/etcd-mesos/default").read_text().split("\n\n")
     settings = "\n".join(text for text in sections if not text.startswith(f"# The {other}"))
     names = re.findall(r"^(?:# )?(ETCD_MESOS_\w+)=", settings, re.MULTILINE)
     assert len(names) > (5 if daemon == "scheduler" else 2)
     assert [name for name in names if f"${name}" not in usage] == []
+
+
+EMPTY_MACHINE = """
+for folder in /etc /run /var/cache /var/lib /var/log /usr/share; do
+  mount -t tmpfs test $folder
+done
+mkdir -p /run/systemd/system
+cp -r usr/share/etcd-mesos /usr/share
+printf '%s:x:0:0::/:\\n' root etcd-mesos >/etc/passwd
+echo etcd-mesos:x:0: >/etc/group
+adduser() { :; }
+systemctl() {
+  case "$*" in
+    list-units*) printf 'etcd-mesos-%s.service loaded active\\n' proxy scheduler-shop proxy-pip ;;
+    show*pip*) echo 'ExecStart={ path=/opt/etcd-mesos/bin/etcd-mesos-proxy ; }' ;;
+    show*) echo 'ExecStart={ path=/usr/bin/etcd-mesos-proxy ; }' ;;
+    *) echo "systemctl $*" ;;
+  esac
+}
+script() (name=$1; shift; . DEBIAN/$name)
+"""
+
+
+@pytest.fixture
+def on_an_empty_machine(installed):
+    """Run shell commands with private system folders, no network, and a stand-in for systemd."""
+    unshare = ("unshare", "--mount", "--net")
+    if os.geteuid() != 0 or subprocess.call([*unshare, "true"]) != 0:
+        pytest.skip("needs root, and namespaces")
+
+    def run(commands):
+        command = [*unshare, "sh", "-ec", EMPTY_MACHINE + commands]
+        return subprocess.check_output(command, cwd=installed, text=True, timeout=60)
+
+    return run
+
+
+def test_a_new_installation_leads_to_init_and_uses_the_tcp_front(on_an_empty_machine):
+    assert "etcd-mesos-ctl init /etc/etcd-mesos/" in on_an_empty_machine("""
+        script postinst configure
+        grep -qx ETCD_MESOS_FRONT=tcp /etc/default/etcd-mesos
+    """)
+
+
+def test_an_upgrade_keeps_the_settings_and_ctl_uses_them(on_an_empty_machine):
+    output = on_an_empty_machine("""
+        mkdir /etc/default
+        printf 'ETCD_MESOS_%s\\n' MASTER=127.0.0.1:1 ADDRESS=127.0.0.7 >/etc/default/etcd-mesos
+        script prerm upgrade; script postrm upgrade; script postinst configure 0.1.0
+        XDG_CACHE_HOME=/var/cache usr/bin/etcd-mesos-ctl status 2>&1 || true
+    """)
+    assert "systemctl stop" not in output
+    assert "127.0.0.7:23400 does not answer" in output
+
+
+def test_a_purge_stops_only_the_packages_daemons_and_keeps_the_keys(on_an_empty_machine):
+    output = on_an_empty_machine("""
+        script postinst configure
+        touch /etc/etcd-mesos/backup.key
+        script prerm remove; script postrm remove; script postrm purge
+        test -e /etc/etcd-mesos/backup.key
+        test ! -e /etc/default/etcd-mesos
+    """)
+    for action in ("stop", "disable"):
+        units = re.findall(f"systemctl {action} .*etcd-mesos-(.*).service", output)
+        assert units == ["proxy", "scheduler-shop"]

@@ -208,5 +208,5 @@ def test_the_readme_starts_a_safe_cluster_on_agents_that_see_nothing_of_the_inst
         subprocess.run([*inside, *pip, next(dist.glob(kind))], cwd="/", check=True)
         assert list(environment.iterdir()) == []
         with real_mesos.mesos(tmp_path / "mesos", agents=3) as mesos:
-            follow_the_readme(tmp_path, mesos.master.address, inside, environment / "bin")
+            follow_the_readme(tmp_path, mesos, inside, environment / "bin")
     assert processes_below(tmp_path) == []

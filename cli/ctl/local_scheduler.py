@@ -1,0 +1,60 @@
+"""Finds this machine's scheduler for a command that has neither -admin nor -config.
+
+A scheduler listens on its address towards the master, which is seldom the default of -admin.  Only
+its address and its CA are used, never its token: a command that was meant for a trial cluster must
+not change a production cluster.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from etcdmesos.cli.logs import complain
+from etcdmesos.errors import EtcdMesosError
+
+
+def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, str]:
+    """Return the values of -admin and -admin-ca-file, or nothing if their defaults apply."""
+    schedulers = list(_configured_schedulers(etc))
+    if not schedulers:
+        return {}
+    from .file_settings import local_connection  # slow to import
+
+    try:
+        if len(schedulers) > 1:
+            raise EtcdMesosError(f"{etc} has the settings of several clusters")
+        connection = local_connection(*schedulers[0])
+    except EtcdMesosError as error:
+        # This is no error, because some commands work without a scheduler.
+        if not _is_listening(default_admin):
+            complain(f"warning: set -config or -admin to choose a scheduler: {error}")
+        return {}
+    if connection["admin"] != default_admin and _is_listening(default_admin):
+        return {}
+    if not os.access(connection["admin_ca_file"], os.R_OK):
+        del connection["admin_ca_file"]
+    return connection
+
+
+def _configured_schedulers(etc: Path) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the -config and the variables of each scheduler, from `init` or the Debian package."""
+    with suppress(OSError):
+        for path in etc.glob("etcd-mesos/*/scheduler.yaml"):
+            yield str(path), {}
+    with suppress(OSError):
+        text = (etc / "default/etcd-mesos").read_text(errors="replace")
+        variables = dict(re.findall(r"^\s*(\w+)=(.*)", text, re.MULTILINE))
+        if "ETCD_MESOS_MASTER" in variables:
+            yield "", variables
+
+
+def _is_listening(address: str) -> bool:
+    host, _, port = address.rpartition(":")
+    with suppress(OSError), socket.create_connection((host, int(port)), timeout=1.0):
+        return True
+    return False

@@ -1,0 +1,87 @@
+"""The systemd units of `init`, and `etcd-mesos-ctl units`, which updates them."""
+
+import re
+import shutil
+
+import pytest
+
+from etcdmesos.cli import ctl
+from etcdmesos.errors import BadUsage
+from tests.deployment.commands import AS_ME, init, tree
+from tests.end_to_end.commands import execute
+
+FLAGS = ("-master=zk://zk1/mesos", "-backup-url=s3://backups/etcd", AS_ME)
+
+
+def unit(folder, daemon="scheduler"):
+    return folder / f"etcd-mesos-{daemon}-shop.service"
+
+
+def directives(path):
+    return dict(re.findall(r"^(\w+)=(.*)", path.read_text(), re.MULTILINE))
+
+
+def update(folder):
+    ctl.run(["units", str(folder)], {})
+
+
+@pytest.mark.parametrize("daemon", ["scheduler", "proxy"])
+def test_a_unit_waits_for_its_daemon_reloads_it_and_survives_an_oom_kill(tmp_path, daemon):
+    init(tmp_path, *FLAGS)
+    settings = directives(unit(tmp_path, daemon))
+    assert (settings["Type"], settings["OOMPolicy"]) == ("notify", "continue")
+    assert (settings["Restart"], settings["StartLimitIntervalSec"]) == ("on-failure", "0")
+    script = f"trap 'echo reloaded' HUP; export MAINPID=$$; {settings['ExecReload']}; true"
+    assert execute("sh", "-c", script).stdout == "reloaded\n"
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
+def test_systemd_rates_the_units_as_ok(tmp_path):
+    init(tmp_path, *FLAGS)
+    for path in (unit(tmp_path), unit(tmp_path, "proxy")):
+        report = execute("systemd-analyze", "security", "--offline=true", path).stdout
+        assert re.search(r"Overall exposure level.* OK", report), report
+
+
+@pytest.mark.parametrize(
+    ("flag", "mount", "protections"),
+    [
+        ("-backup-url=file:///nas/a%20b", '"/nas/a b/shop"', {"ProtectSystem", "ProtectHome"}),
+        ("-scratch-dir=/home/drills", "/home/drills", {"ProtectSystem"}),
+        ("-zk-framework-persist=file:///etc/record", "/etc/record/etcd-shop", {"ProtectHome"}),
+    ],
+)
+def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, protections):
+    init(tmp_path, *FLAGS, flag)
+    settings = directives(unit(tmp_path))
+    assert settings["RequiresMountsFor"] == mount
+    assert settings.keys() & {"ProtectSystem", "ProtectHome"} == protections
+    assert "RequiresMountsFor" not in directives(unit(tmp_path, "proxy"))
+    before = tree(tmp_path)
+    update(tmp_path)
+    assert tree(tmp_path) == before
+
+
+def test_an_update_follows_the_settings_and_keeps_the_user_and_the_old_unit(tmp_path):
+    init(tmp_path, *FLAGS)
+    config = tmp_path / "scheduler.yaml"
+    config.write_text(config.read_text().replace("s3://backups/etcd", f"file://{tmp_path}/link"))
+    (tmp_path / "link").symlink_to("/nas")
+    old = "[Service]\nUser=alice\nNice=5\n"
+    unit(tmp_path).write_text(old)
+    update(tmp_path)
+    update(tmp_path)
+    settings = directives(unit(tmp_path))
+    assert (settings["User"], settings["RequiresMountsFor"]) == ("alice", "/nas/shop")
+    assert [path.read_text() for path in tmp_path.glob("*.old")] == [old]
+
+
+def test_an_update_needs_only_a_valid_file_of_one_daemon(tmp_path):
+    with pytest.raises(BadUsage, match="name a folder from init"):
+        update(tmp_path)
+    (tmp_path / "proxy.yaml").write_text("cluster-nam: shop")
+    with pytest.raises(BadUsage, match=r"proxy\.yaml:1: unknown key"):
+        update(tmp_path)
+    (tmp_path / "proxy.yaml").write_text("cluster-name: shop")
+    update(tmp_path)
+    assert list(tmp_path.glob("*.service*")) == [unit(tmp_path, "proxy")]
