@@ -31,6 +31,12 @@ def installed(package, tmp_path_factory):
     return root
 
 
+def test_it_has_the_version_of_its_programs(package, installed):
+    version = subprocess.check_output(["dpkg-deb", "-f", package, "Version"], text=True)
+    shown = subprocess.check_output([installed / "usr/bin/etcd-mesos-ctl", "-version"], text=True)
+    assert shown == f"etcd-mesos-ctl {version}"
+
+
 def test_what_restores_snapshots_comes_with_it(package):
     """Debian has it apart from etcd; a cluster without it cannot be reseeded."""
     told = subprocess.run(
