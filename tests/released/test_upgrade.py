@@ -67,17 +67,20 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
             proxy(mesos.master, here.version, *flags, executables=programs) as old_proxy,
             Writer([old_proxy.url], rate=5, timeout=20) as writer,
         ):
+            writer.failures.clear()  # the proxy was still starting
             old_backup, old_etcds = here.back_up(), here.etcds()
             assert "version 0.1.0" in here.ctl("status")
 
             assert here.scheduler.daemon.end() == 0
             pip(programs, "install", "--upgrade", "--no-index", f"-f{wheels}", "etcd-mesos")
+            writer.wait_for(5)
             here.start(executables=programs)
             assert_versions_agree(here, programs)
             assert here.etcds() == old_etcds
             verify = ("backup", "verify", old_backup, backups[0], backups[2])
             assert "complete and undamaged" in here.ctl(*verify, f"-cluster-name={here.name}")
             here.back_up()  # an old executor sends it to the new scheduler
+            assert writer.failures == []
 
             here.ctl("rollout", "start", "-wait", seconds=600)
             here.healthy()
