@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from functools import cache
@@ -45,6 +46,12 @@ def server_folder(name: str) -> Path:
 def released_executables() -> Path:
     """Those of the first release.  They cannot be built in a clone without history."""
     return fetched("fetch_for_tests.py", "released", otherwise=pytest.skip)
+
+
+def locked_versions() -> list[str]:
+    """Return the lines of a constraints file with which pip installs the locked dependencies."""
+    lock = (PROJECT / "requirements.lock").read_text()
+    return re.findall(r"^[a-z0-9-]+==[^\\\n]*", lock, re.MULTILINE)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import socket
 import sys
+import threading
+from collections.abc import Iterator
 from http.server import ThreadingHTTPServer
-from typing import Any
+from typing import Any, Self
 
 
 class QuietServer(ThreadingHTTPServer):
@@ -15,6 +17,18 @@ class QuietServer(ThreadingHTTPServer):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._open: set[socket.socket] = set()
         super().__init__(*arguments, **options)
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Self]:
+        """Serve on a thread, and close the server at the end of the block."""
+        thread = threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.05})
+        thread.start()
+        try:
+            yield self
+        finally:
+            self.shutdown()
+            thread.join()
+            self.server_close()
 
     def process_request(self, request: Any, client_address: Any) -> None:
         self._open.add(request)

@@ -20,6 +20,7 @@ from etcdmesos.version import VERSION
 from tests import real_mesos
 from tests.charts.test_refusals import GOOD
 from tests.end_to_end.stand import processes_below
+from tests.fetching import locked_versions
 from tests.packaging.readme import follow_the_readme
 
 ROOT = Path(__file__).parents[2]
@@ -189,9 +190,7 @@ def test_the_readme_starts_a_safe_cluster_on_agents_that_see_nothing_of_the_inst
     """With the dependencies as locked; with the oldest protobuf, too, as applications share it."""
     environment = tmp_path / "environment"
     environment.mkdir()
-    locked = re.findall(
-        r"^[a-z0-9-]+==[^\\\n]*", (ROOT / "requirements.lock").read_text(), re.MULTILINE
-    )
+    locked = locked_versions()
     constraints = tmp_path / "constraints.txt"
     others = [line for line in locked if not (protobuf and re.match("protobuf|grpcio-tools", line))]
     constraints.write_text("\n".join([*others, protobuf]))

@@ -1,7 +1,6 @@
 """One `pip install` of the repository's git URL installs the state machine library alone."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import SERIES
+from tests.fetching import locked_versions
 
 ROOT = Path(__file__).parents[2]
 FOLDER = "packaging/statemachine"
@@ -95,9 +95,8 @@ def constraints(tmp_path: Path) -> Path:
     )
     if done.returncode != 0:
         pytest.skip(f"needs a package registry: {done.stderr.strip()}")
-    lock = (ROOT / "requirements.lock").read_text()
     file = tmp_path / "constraints.txt"
-    file.write_text("\n".join(re.findall(r"^[a-z0-9-]+==[^\\\n]*", lock, re.MULTILINE)))
+    file.write_text("\n".join(locked_versions()))
     return file
 
 

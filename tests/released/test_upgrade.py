@@ -1,6 +1,5 @@
 """Follows the upgrade page with pip, from the last release to this repository's last commit."""
 
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -17,6 +16,7 @@ from tests.end_to_end.restores import logged
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import Writer
+from tests.fetching import locked_versions
 
 ROOT = Path(__file__).parents[2]
 RELEASE = "a09f743"
@@ -24,9 +24,8 @@ RELEASE = "a09f743"
 
 def pip(programs, *arguments):
     """Run the pip in the folder `programs`, with the locked dependencies."""
-    locked = re.findall(r"^[a-z0-9-]+==[^\\\n]*", (ROOT / "requirements.lock").read_text(), re.M)
     constraints = programs.with_name("constraints.txt")
-    constraints.write_text("\n".join(locked))
+    constraints.write_text("\n".join(locked_versions()))
     command = [programs / "pip", *arguments, "-qq", f"--constraint={constraints}"]
     subprocess.run(command, cwd="/", check=True)
 

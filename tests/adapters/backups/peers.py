@@ -316,13 +316,8 @@ def file_server(
     """A server that is gone, with its threads, when the `with` ends; with a `certificate` (and its
     key in the same file) it speaks HTTPS."""
     folder.mkdir(parents=True, exist_ok=True)
-    server = FileServer(folder, handler, certificate, host)
-    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
-    thread.start()
-    try:
-        yield server
-    finally:
-        server.faults.free.set()
-        server.shutdown()
-        thread.join()
-        server.server_close()
+    with FileServer(folder, handler, certificate, host).running() as server:
+        try:
+            yield server
+        finally:
+            server.faults.free.set()

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import http.client
 import re
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qs, unquote, urlsplit
 from xml.etree import ElementTree
@@ -174,15 +172,6 @@ class S3Front(QuietServer):
         return f"http://127.0.0.1:{self.server_address[1]}"
 
 
-@contextmanager
-def s3_front(endpoint: str) -> Iterator[S3Front]:
+def s3_front(endpoint: str) -> AbstractContextManager[S3Front]:
     """A front that is gone, with its threads, when the `with` ends."""
-    server = S3Front(endpoint.removeprefix("http://"))
-    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
-    thread.start()
-    try:
-        yield server
-    finally:
-        server.shutdown()
-        thread.join()
-        server.server_close()
+    return S3Front(endpoint.removeprefix("http://")).running()
