@@ -127,7 +127,7 @@ quick: all run-etcd run-mesos ## run `make check` and one test of each kind; use
 	@.venv/bin/pytest -n $(TEST_JOBS) $(QUICK) $(PYTEST_FLAGS)
 
 .PHONY: sim
-sim: bin/etcd-mesos-sim ## simulate years of failures and check every guarantee (SEEDS= SIM_FLAGS="-jobs=2")
+sim: bin/etcd-mesos-sim ## simulate random failures and check every guarantee (SEEDS= SIM_FLAGS="-jobs=2")
 	@bin/etcd-mesos-sim -seeds=$(SEEDS) $(SIM_FLAGS)
 
 .PHONY: sweep

@@ -1,14 +1,16 @@
-"""How long clients cannot write after the machines of two of three members are switched off.
+"""How long clients cannot write, and members are missing, after machines are switched off.
 
-    python bench/outage.py [-only defaults|short-timeout|declare-dead] [-runs 1] [-ping 15] ETCD
+    python bench/outage.py [-only CASE] [-runs 1] [-ping 15] ETCD
 
-The agents of the leader and of one follower are killed with all their processes, so Mesos never
-reports the tasks as dead.  -ping is the master's --agent_ping_timeout in seconds, with the default
-of Mesos.  A client tries to write to the survivor until a write is acknowledged.  The cases:
+The agents of some of three members are killed with all their processes, so Mesos never reports
+the tasks as dead.  -ping is the master's --agent_ping_timeout in seconds, with the default of
+Mesos.  A client tries to write to a surviving follower until a write is acknowledged.  The cases:
 
-    defaults        the scheduler's default settings
-    short-timeout   -reseed-timeout=30s
-    declare-dead    default settings, and `etcd-mesos-ctl declare-dead` as soon as it is accepted
+    follower        a follower is lost, with the scheduler's default settings
+    leader          the leader is lost
+    defaults        both are lost
+    short-timeout   both, with -reseed-timeout=30s
+    declare-dead    both, and `etcd-mesos-ctl declare-dead` as soon as it is accepted
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from pathlib import Path
 
 import stand
 
-CASES = {"defaults": (), "short-timeout": ("-reseed-timeout=30s",), "declare-dead": ()}
+CASES = ("follower", "leader", "defaults", "short-timeout", "declare-dead")
 SIZE, AGENTS = 3, 5
 LIMIT = 600.0
 
@@ -37,19 +39,23 @@ def main() -> None:
     parser.add_argument("-ping", type=float, default=15.0)
     parser.add_argument("etcd", type=Path)
     options = parser.parse_args()
-    print(f"two of three machines switched off, {stand.version(options.etcd)}")
+    print(f"machines of {SIZE} members switched off, {stand.version(options.etcd)}")
     for case in (options.only or [*CASES]) * options.runs:
         with tempfile.TemporaryDirectory() as folder, stand.block_of_ports() as block:
             _measure(case, options.ping, options.etcd.resolve(), Path(folder), block)
 
 
 def _measure(case: str, ping: float, etcd: Path, folder: Path, block: int) -> None:
-    flags = stand.token_flag(folder), *CASES[case]
+    flags = [stand.token_flag(folder)]
+    if case == "short-timeout":
+        flags.append("-reseed-timeout=30s")
     with (
         stand.mesos(folder, AGENTS, block, ping_timeout=ping) as mesos,
         stand.scheduler(mesos, etcd, SIZE, folder, block, *flags) as admin,
     ):
-        survivor, *lost = sorted(stand.healthy_members(admin), key=lambda member: member["leader"])
+        members = stand.healthy_members(admin)
+        survivor, follower, leader = sorted(members, key=lambda member: member["leader"])
+        lost = {"follower": [follower], "leader": [leader]}.get(case, [follower, leader])
         writable = partial(stand.accepts_write, survivor["host"], survivor["clientPort"])
         stand.until(writable, "the first write")
         for member in lost:
@@ -61,7 +67,16 @@ def _measure(case: str, ping: float, etcd: Path, folder: Path, block: int) -> No
             stand.until(lambda: declare().returncode == 0, "declare-dead", 1.0, LIMIT)
             note = f"; the command was accepted after {time.monotonic() - start:.1f} s"
         stand.until(writable, "the new cluster", 0.1, LIMIT)
-        print(f"{case}: no writes for {time.monotonic() - start:.1f} s{note}", flush=True)
+        result = f"{case}: no writes for {time.monotonic() - start:.1f} s{note}"
+        replaced = partial(_healthy_without, admin, {member["host"] for member in lost})
+        stand.until(replaced, "the new members", 0.2, LIMIT)
+        print(f"{result}; all members are back after {time.monotonic() - start:.1f} s", flush=True)
+
+
+def _healthy_without(admin: int, hosts: set[str]) -> bool:
+    stats = stand.get(admin, "/stats")
+    in_use = {member["host"] for member in stats.get("members", ())}
+    return stats.get("phase") == "healthy" and not in_use & hosts
 
 
 def _switch_off(control: str, host: str) -> None:

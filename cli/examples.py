@@ -10,7 +10,7 @@ EXAMPLES: Mapping[str, str] = {
     "etcd-mesos-ctl": "-admin=node1:23400 status",
     "etcd-mesos-proxy": "-front=tcp -master=zk://zk1:2181/mesos -cluster-name=mycluster",
     "etcd-mesos-local": "-agents=4 -cluster-size=3",
-    "etcd-mesos-sim": "-seeds=100 -jobs=2",
+    "etcd-mesos-sim": "-config=shop/scheduler.yaml -agents=6 -zones=3",
     "etcd-mesos-executor": "-etcd-bin=./etcd",
 }
 """The arguments, by program.  Each command of etcd-mesos-ctl also has its own example."""

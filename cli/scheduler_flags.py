@@ -246,11 +246,12 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValue
         FLAGS,
         arguments,
         environment,
-        read_file=lambda path, _: _read_config_file(path),
+        read_file=lambda path, _: read_config_file(path),
     )
 
 
-def _read_config_file(path: str) -> dict[str, Setting]:
+def read_config_file(path: str) -> dict[str, Setting]:
+    """Return the settings in a scheduler's file by their names.  Raises BadUsage."""
     from etcdmesos.cli import config_file  # YAML is slow to import
 
     return config_file.read(FLAGS, path)

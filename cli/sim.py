@@ -1,30 +1,33 @@
-"""etcd-mesos-sim: years of failures in minutes, checked against every invariant.
+"""etcd-mesos-sim: runs random or systematic faults, and checks every invariant.
 
-Runs schedules of `etcdmesos.simulation`, for seeds or for the cases of the sweep, or replays one.
-Nothing is simulated here.
+Given a scheduler's configuration, it prints the report of `sim_report` instead.
 """
 
 from __future__ import annotations
 
 import itertools
-import multiprocessing
 import os
 import sys
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.simulation import planted, schedule, sweep
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.swarm import draw
+from etcdmesos.simulation.workers import parallel_map
 
-from .flags import Flag, boolean, minutes, parse, text, whole_number
+from . import scheduler_flags, sim_report
+from .flags import Flag, boolean, group, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
+DESCRIPTION = "Simulates failures, to report what a configuration survives or to find bugs."
 BATCH = 8
 """Schedules that a job runs at a time: few, so that a run stops soon after -minutes."""
 SHOWN_EVERY = 0.5
@@ -34,10 +37,21 @@ MOST = {"cluster_size": MAX_CLUSTER_SIZE, "jobs": 1000}
 Run = int | sweep.Case
 """A seed, or a case of the sweep."""
 
-FLAGS = (
-    Flag("seeds", whole_number, 100, "number of simulations to run, each with its own seed"),
-    Flag("first-seed", whole_number, 0, "seed of the first simulation"),
+SHARED_FLAGS = group(
+    "Runs",
+    Flag(
+        "seeds",
+        whole_number,
+        100,
+        "number of simulations, each with its own seed; a report runs 3 for each failure",
+    ),
     Flag("seed", whole_number, None, "replay this seed, and print every state change"),
+    Flag("jobs", whole_number, 1, "number of parallel processes; a report uses all cores"),
+    Flag("cluster-size", whole_number, None, "number of members", unset="random, or as configured"),
+)
+SEARCH_FLAGS = group(
+    "Finding bugs",
+    Flag("first-seed", whole_number, 0, "seed of the first simulation"),
     Flag(
         "sweep",
         boolean,
@@ -46,17 +60,24 @@ FLAGS = (
     ),
     Flag("operation", text, "", "sweep only this operation, such as reseed"),
     Flag("case", text, "", "replay this case of the sweep, such as reseed/4/MasterAway/long"),
-    Flag("jobs", whole_number, 1, "number of parallel processes"),
     Flag(
         "minutes",
         minutes,
         None,
         "run for this long, instead of a fixed number of seeds; a plain number means minutes",
     ),
-    Flag("cluster-size", whole_number, None, "use this cluster size instead of a random one"),
     Flag(
         "planted-bug", text, "", "run with this bug planted in the code; `list` shows all of them"
     ),
+    Flag(
+        "verbose", boolean, False, "count each fault, phase and oracle in the summary", exact=True
+    ),
+)
+FLAGS = (*sim_report.FLAGS, *SHARED_FLAGS, *SEARCH_FLAGS)
+SCHEDULER_FLAGS = tuple(
+    evolve(flag, hidden=True)
+    for flag in scheduler_flags.FLAGS
+    if flag.name not in {own.name for own in FLAGS}
 )
 
 
@@ -64,22 +85,21 @@ def main() -> None:
     """The console script: exit status 1 when an invariant was violated, 2 for bad usage."""
     try:
         sys.exit(run(sys.argv[1:]))
-    except BadUsage as error:
+    except EtcdMesosError as error:
         print(f"{PROGRAM}: {error}", file=sys.stderr)
-        sys.exit(2)
+        sys.exit(2 if isinstance(error, BadUsage) else 1)
     except (KeyboardInterrupt, BrokenPipeError):
         sys.exit(130)
 
 
 def run(arguments: list[str]) -> int:
     """Run what the arguments ask for; returns the exit status.  Raises BadUsage."""
-    values = parse(
-        PROGRAM,
-        "Runs the scheduler and executors under simulated failures, and checks every invariant.",
-        FLAGS,
-        arguments,
-        os.environ,
-    )
+    if report_flag := _first_given((*sim_report.FLAGS, *SCHEDULER_FLAGS), arguments):
+        return _report(arguments, report_flag)
+    # Other programs read variables with the names of the report's flags.
+    foreign = {flag.variable for flag in sim_report.FLAGS}
+    environment = {name: value for name, value in os.environ.items() if name not in foreign}
+    values = parse(PROGRAM, DESCRIPTION, FLAGS, arguments, environment)
     _refuse_nonsense(values)
     if values["planted_bug"] == "list":
         for bug in planted.registered().values():
@@ -90,6 +110,27 @@ def run(arguments: list[str]) -> int:
     if values["case"]:
         return _told(sweep.run(sweep.parse(values["case"]), _cores(values), print))
     return _run_many(values)
+
+
+def _first_given(flags: Sequence[Flag], arguments: Sequence[str]) -> str:
+    """Return the first of `flags` that is on the command line, or ""."""
+    given = {argument.partition("=")[0] for argument in arguments}
+    return next((f"-{flag.name}" for flag in flags if given.intersection(flag.written)), "")
+
+
+def _report(arguments: list[str], report_flag: str) -> int:
+    if search_flag := _first_given(SEARCH_FLAGS, arguments):
+        raise BadUsage(f"{search_flag} cannot be used with {report_flag}, which asks for a report")
+    values = parse(
+        PROGRAM,
+        DESCRIPTION,
+        (*FLAGS, *SCHEDULER_FLAGS),
+        arguments,
+        os.environ,
+        read_file=lambda path, _: scheduler_flags.read_config_file(path),
+    )
+    with values.locating_errors():
+        return sim_report.run(values)
 
 
 def _refuse_nonsense(values: dict[str, Any]) -> None:
@@ -144,7 +185,7 @@ def _run_many(values: dict[str, Any]) -> int:
             _tell_progress(values, report, len(runs), shown - began)
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    print(report.text(time.monotonic() - began))
+    print(report.text(time.monotonic() - began, counters=values["verbose"]))
     return 1 if report.violations else 0
 
 
@@ -164,11 +205,10 @@ def _outcomes(
     if values["jobs"] == 1:
         yield from itertools.chain.from_iterable(map(_run_batch, batches))
         return
-    # A spawned process could not load the compiled modules from the single-file executable.
-    with multiprocessing.get_context("fork").Pool(values["jobs"]) as pool:
+    with parallel_map(values["jobs"]) as run_all:
         waves = iter(lambda: list(itertools.islice(batches, values["jobs"] * 2)), [])
         for wave in waves:
-            for outcomes in pool.imap(_run_batch, wave):
+            for outcomes in run_all(_run_batch, wave):
                 yield from outcomes
 
 

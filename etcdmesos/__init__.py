@@ -4,7 +4,7 @@ You can use these modules in your own programs:
 
     etcdmesos.discovery       finds a cluster, and follows it when its members move
     etcdmesos.statemachine    controllers as state machines that survive crashes
-    etcdmesos.simulation      simulates years of failures for the scheduler, in minutes
+    etcdmesos.simulation      runs the scheduler through simulated failures
 
 docs/library/names.md lists their public names.  None is imported here, so that the executor,
 which must stay small and start quickly, pays only for what it uses.

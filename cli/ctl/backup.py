@@ -19,6 +19,7 @@ from etcdmesos.backups.plan import Plan
 from etcdmesos.backups.restored import lease_id
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, RED, complain
+from etcdmesos.cli.table import table
 from etcdmesos.client import backups
 from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoBackup
@@ -29,7 +30,7 @@ from etcdmesos.units import iso_ms
 
 from . import target
 from .operations import backup_now
-from .output import Line, Output, Values, age, table
+from .output import Line, Output, Values, age
 
 FLAGS = (
     f.Flag("at", moments.moment, None, f"the moment to fetch or verify: {moments.FORMS}",

@@ -9,11 +9,12 @@ from attrs import asdict, evolve
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import master_flags, tls_flags
 from etcdmesos.cli.logs import BOLD, GREEN, YELLOW
+from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
 from etcdmesos.client.clusters import ClusterSummary, in_zookeeper, master_of, on_mesos
 from etcdmesos.config.master import MasterConfig
 
-from .output import Line, Output, Values, table
+from .output import Line, Output, Values
 
 FLAGS: tuple[f.Flag, ...] = (
     evolve(master_flags.MASTER, required=False),

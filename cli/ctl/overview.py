@@ -12,11 +12,12 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
+from etcdmesos.cli.table import table
 from etcdmesos.client.status import LEADER
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.units import duration
 
-from .output import Line, age, for_pasting, table, wrapped
+from .output import Line, age, for_pasting, wrapped
 
 Status = Mapping[str, Any]
 """The body of /v1/status."""

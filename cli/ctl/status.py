@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from etcdmesos.cli.logs import BOLD, YELLOW, complain
+from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
@@ -23,7 +24,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.units import without_seconds
 from etcdmesos.version import VERSION
 
-from .output import Line, Output, table
+from .output import Line, Output
 from .overview import Status, changes, member_table, overview, size
 
 Values = Mapping[str, Any]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from etcdmesos.cli import ctl, local, scheduler_flags
+from etcdmesos.cli import ctl, local, scheduler_flags, sim
 from etcdmesos.cli.ctl.definition import Command
 from etcdmesos.cli.flags import Flag
 
@@ -38,6 +38,9 @@ def page() -> str:
         if name == local.PROGRAM:
             exceptions = md.code_list(f"-{flag}" for flag in local.NOT_PASSED_ON)
             blocks.append(md.paragraph(f"{_SCHEDULER_FLAGS} except {exceptions}."))
+        if name == sim.PROGRAM:
+            report = "[what that configuration survives](../library/survival.md)"
+            blocks.append(md.paragraph(f"{_SCHEDULER_FLAGS}, and then reports {report}."))
     return md.document(*blocks)
 
 

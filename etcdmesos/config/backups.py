@@ -63,8 +63,8 @@ class BackupSetup:
             )
         return cls(
             open_target=open_target,
-            settings=_backup_settings(config, url, public) if url else None,
-            restore=_restore_settings(config, url),
+            settings=backup_settings(config, url, public, _proxies(os.environ)) if url else None,
+            restore=restore_settings(config, url),
             public_keys=public,
             # The operator reads this advice in another program.
             private_keys=evolve(private, advice=f"start the scheduler with -{PRIVATE_KEY_FILE}"),
@@ -96,14 +96,18 @@ def _decrypts(private: Sequence[str], public: Sequence[str]) -> bool:
     return any(age.public_key_of(key) in public for key in private)
 
 
-def _backup_settings(
-    config: SchedulerConfig, target: str, public_keys: tuple[str, ...]
+def backup_settings(
+    config: SchedulerConfig,
+    target: str,
+    public_keys: tuple[str, ...] = (),
+    environment: tuple[tuple[str, str], ...] = (),
 ) -> BackupSettings:
+    """Return how backups are taken.  The other arguments are fields of BackupSettings."""
     return BackupSettings(
         target=target,
         tool=f"etcd-mesos {VERSION}",
         **s3_settings(config, "backup"),
-        environment=_proxies(os.environ),
+        environment=environment,
         change_log_interval=config.change_log_interval,
         drill_interval=config.backup_drill_interval,
         interval=config.backup_interval,
@@ -122,7 +126,8 @@ def _proxies(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     return tuple(public.items()) if _PROXIES[0] in public else ()
 
 
-def _restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
+def restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
+    """Return how backups are restored.  `target` is "" without backups.  Raises BadUsage."""
     text = config.restore_from
     if config.restore_policy == "auto" and not target:
         raise BadUsage("-restore-policy=auto needs -backup-url")

@@ -101,53 +101,64 @@ class SchedulerSetup:
         self, artifacts: Artifacts, *, elected: bool = False, wall_clock: float = 0.0
     ) -> Settings:
         """Return the controller's settings.  The arguments are fields of Settings."""
-        config, options = self.config, etcd_options(self.config)
+        settings = settings_without_files(self.config)
+        tls, authority = settings.tls, self.certificates.authority
+        if tls is not None and authority is not None:
+            tls = evolve(tls, authorities=authority.names, until=authority.chain_until)
         return evolve(
-            placement_settings(config),
-            adopt=tuple(map(syntax.client_url, config.adopt)),
-            adopt_accept=config.adopt_accept,
-            start_empty=config.start_empty,
+            settings,
             artifacts=artifacts,
-            run_mode=run_mode(config),
             elected=elected,
-            tls=self._tls_settings(),
-            etcd_options=options.arguments,
-            auto_compaction=options.auto_compaction,
+            tls=tls,
             task_user=self.task_user,
-            container_image=config.container_image,
-            quota_bytes=options.quota.size,
-            earlier_quota_bytes=options.quota.earlier_default,
-            refuse=config.mesos_offer_refuse_seconds,
-            probe_interval=config.probe_interval_seconds,
-            probe_jitter=PROBE_JITTER,
-            member_timeout=config.member_timeout,
-            compare_interval=config.compare_interval,
-            auto_defrag=config.auto_defrag,
-            repair_slow_members=config.repair_slow_members,
-            rolling_update=RollingUpdate(config.rolling_update),
-            allow_mixed_versions=config.allow_mixed_versions,
-            auto_reseed=config.auto_reseed,
-            reseed_timeout=reseed_timeout(config),
-            reseed_policy=ReseedPolicy(config.reseed_policy),
             wall_clock=wall_clock,
             backups=self.backups.settings,
             restore=self.backups.restore,
         )
 
-    def _tls_settings(self) -> TlsSettings | None:
-        if (authority := self.certificates.authority) is None:
-            return None
-        return TlsSettings(
-            lifetime=certificate_lifetime(self.config),
-            optional=self.config.tls_optional,
-            authorities=authority.names,
-            until=authority.chain_until,
-            domain=self.config.certificate_domain.lower(),
-        )
+
+def settings_without_files(config: SchedulerConfig) -> Settings:
+    """Return the settings that depend on no file, program or backup target."""
+    options = etcd_options(config)
+    return evolve(
+        placement_settings(config),
+        adopt=tuple(map(syntax.client_url, config.adopt)),
+        adopt_accept=config.adopt_accept,
+        start_empty=config.start_empty,
+        run_mode=run_mode(config),
+        tls=_tls_settings(config),
+        etcd_options=options.arguments,
+        auto_compaction=options.auto_compaction,
+        container_image=config.container_image,
+        quota_bytes=options.quota.size,
+        earlier_quota_bytes=options.quota.earlier_default,
+        refuse=config.mesos_offer_refuse_seconds,
+        probe_interval=config.probe_interval_seconds,
+        probe_jitter=PROBE_JITTER,
+        member_timeout=config.member_timeout,
+        compare_interval=config.compare_interval,
+        auto_defrag=config.auto_defrag,
+        repair_slow_members=config.repair_slow_members,
+        rolling_update=RollingUpdate(config.rolling_update),
+        allow_mixed_versions=config.allow_mixed_versions,
+        auto_reseed=config.auto_reseed,
+        reseed_timeout=reseed_timeout(config),
+        reseed_policy=ReseedPolicy(config.reseed_policy),
+    )
+
+
+def _tls_settings(config: SchedulerConfig) -> TlsSettings | None:
+    if not config.ca_cert_file:
+        return None
+    return TlsSettings(
+        lifetime=certificate_lifetime(config),
+        optional=config.tls_optional,
+        domain=config.certificate_domain.lower(),
+    )
 
 
 def placement_settings(config: SchedulerConfig) -> Settings:
-    """Return the settings that decide where members fit.  They depend on no file or program."""
+    """Return the settings that decide where members fit."""
     return Settings(
         cluster_name=config.cluster_name,
         framework_name=config.framework,

@@ -48,7 +48,7 @@ class ClientWatch:
         committing = [one for one in world.etcd.processes if self.commits(one)]
         writable = self._writable(committing)
         users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
-        can_probe = _knows_members(model) and (world.options.etcd_user or not users)
+        can_probe = _knows_members(model) and (world.has_etcd_user or not users)
         # A new term or process shows an outage that was over between two looks.
         quorums = [(leader.raft.term, self.voters(leader)) for leader in committing]
         # A new cluster has committed a write, even if it has failed again before this look.

@@ -273,7 +273,7 @@ class CopyWatch:
         if in_use and not needed and not volume:
             return
         former = (self._copy(one) for one in self._on_disks() if not self._in_use(one.data))
-        copy, others = self._copy(stored), (*self._durable_copies(), *(() if in_use else former))
+        copy, others = self._copy(stored), (*self.durable_copies(), *(() if in_use else former))
         self._destroyed += [stored] if needed else []
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
@@ -355,19 +355,19 @@ class CopyWatch:
             keys = frozenset(snapshot.state.keys)
             yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
-    def _durable_copies(self) -> Iterator[f.Copy]:
+    def durable_copies(self) -> Iterator[f.Copy]:
         """The copies that still exist, each as far as the stored change log continues it."""
         log = self._world.observer.log
         for copy, cluster in self._copies_by_cluster():
             keys = copy.keys
-            if self._world.options.change_log_interval:
+            if self._world.initial_settings.change_log_interval:
                 keys = log.extended(keys, hexadecimal(cluster), stored=True, in_memory=False)
             if not copy.destroyed:
                 yield evolve(copy, keys=keys)
 
     def _with_the_log(self) -> Iterator[f.Copy]:
         """Each copy as far as the change log continues it.  The stored log needs the target."""
-        if not self._world.options.change_log_interval:
+        if not self._world.initial_settings.change_log_interval:
             return
         log, target = self._world.observer.log, self.reach.absence(BACKUPS)
         for copy, cluster in self._copies_by_cluster():

@@ -38,7 +38,7 @@ class DamageWatch:
         """By cluster, once one of its members has had a wrong value."""
         self._conditions: object = None
         self._disturbed_at = 0.0
-        if world.options.compare_interval and world.options.backup_interval:
+        if world.initial_settings.compare_interval and world.initial_settings.backups:
             world.network.on_change.append(self._disturbed)
             world.clock.call_after(LOOKS_EVERY, self._tick)
 
@@ -93,7 +93,7 @@ class DamageWatch:
         if not self.outvoted():
             return False
         self._look()
-        noticed = RECOVERS_WITHIN + FRESH_INTERVALS * self._world.options.probe_interval
+        noticed = RECOVERS_WITHIN + FRESH_INTERVALS * self._world.initial_settings.probe_interval
         return self._disturbed_at + noticed <= time
 
     def voters(self) -> list[EtcdProcess]:
@@ -103,9 +103,9 @@ class DamageWatch:
         return [one for one in ours if one.member_id in self._members.voters(cluster)]
 
     def _may_compare(self, voters: list[EtcdProcess]) -> bool:
-        options = self._world.options
-        access = options.etcd_user or not any(one.raft.state.users for one in voters)
-        return bool(options.compare_interval) and access
+        world = self._world
+        access = world.has_etcd_user or not any(one.raft.state.users for one in voters)
+        return bool(world.initial_settings.compare_interval) and access
 
     # Disturbances
 

@@ -96,7 +96,7 @@ class GrayWatch:
     def _hides_status(self, leader: EtcdProcess) -> bool:
         """Return whether the scheduler lacks the user that it needs to read the commit index."""
         world = self._world
-        may_read = world.options.etcd_user or world.etcd.tells_everybody
+        may_read = world.has_etcd_user or world.etcd.tells_everybody
         guarded = world.etcd.version_of(leader).guards_its_status
         return bool(leader.raft.state.users) and guarded and not may_read
 

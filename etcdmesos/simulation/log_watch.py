@@ -79,7 +79,7 @@ class LogWatch:
 
     def applied(self, process: EtcdProcess, entry: Entry) -> None:
         """A member has applied an entry."""
-        if not self._world.options.change_log_interval:
+        if not self._world.initial_settings.change_log_interval:
             return
         state, history = process.raft.state, self._history[hexadecimal(process.cluster_id)]
         if hexadecimal(process.cluster_id) not in self._began_at:
@@ -227,7 +227,9 @@ class LogWatch:
     ) -> None:
         """A scheduler or an operator has looked for what to restore; `made` is the snapshot that
         was built for it, if one was."""
-        if not self._world.options.change_log_interval or isinstance(answer, BackupDamaged):
+        if not self._world.initial_settings.change_log_interval or isinstance(
+            answer, BackupDamaged
+        ):
             return
         point, source = answer.point, command.source
         base, taken = next(one for one in self._storage.counted() if one[0].name == point.name)
@@ -270,7 +272,7 @@ class LogWatch:
     def at_rest(self) -> f.LogAtRest | None:
         """What could be restored now; None if no change log can be expected."""
         world, model = self._world, self._world.scheduler.model
-        if not world.options.change_log_interval or self._storage.refusing:
+        if not world.initial_settings.change_log_interval or self._storage.refusing:
             return None
         voters = world.observer.damage.voters()
         # Only executors take backups, and a log needs one to follow.
@@ -278,7 +280,7 @@ class LogWatch:
         if model is None or model.phase != "healthy" or not ours:
             return None
         state = max((one.raft.state for one in voters), key=lambda one: one.applied)
-        if state.users and not world.options.etcd_user:
+        if state.users and not world.has_etcd_user:
             return None
         newest = self._newest()
         saved = newest[1].state if newest is not None else None

@@ -281,7 +281,7 @@ class Operator:
             self._follow_restores()
 
     def _see_to_record(self) -> None:
-        world, waits = self._world, self._waits()
+        world, waits = self._world, self.waits()
         world.clock.call_after(LOOKS_EVERY, self._see_to_record)
         model, mode = world.scheduler.model, world.settings.run_mode
         if model is None or mode is RunMode.UNINSTALL:
@@ -295,7 +295,7 @@ class Operator:
             self._give_up_proven_policy(model)
         elif Code.MORE_MEMBERS_THAN_WANTED in waits:
             world.restart_schedulers(cluster_size=size + 1)
-            self.resize(self._wants_members or world.options.cluster_size)
+            self.resize(self._wants_members or world.initial_settings.cluster_size)
         elif Code.FOREIGN_MEMBERS in waits:
             self._remove_forgotten(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
@@ -351,7 +351,7 @@ class Operator:
 
     def _cancel_if_data_is_back(self) -> None:
         self._world.clock.call_after(LOOKS_EVERY, self._cancel_if_data_is_back)
-        if Code.DATA_IS_BACK in self._waits():
+        if Code.DATA_IS_BACK in self.waits():
             self._asked += 1
             self._world.scheduler.post(e.CancelRestoreAsked(number=self._asked))
 
@@ -423,19 +423,19 @@ class Operator:
         """From now on, order a restore whenever that is what is waited for, and there is a backup:
         of the newest; and when nothing came of that, of the newest that is whole."""
         self._world.clock.call_after(LOOKS_EVERY, self.restore_when_asked)
-        waits = self._waits()
+        waits = self.waits()
         if not waits & RESTORE_WAITED_FOR:
             return
         whole = self.restorable()
         if whole and Code.RESTORE_GIVEN_UP in waits:
             self.restore(whole[-1].name)
         elif whole:
-            self.restore(older=self._world.options.restore_older)
+            self.restore(older=self._world.config.restore_older)
 
     def look_after(self) -> None:
         """From now on, request a reseed or release volumes when the status asks for it.  External
         members that block a reseed are stopped, unless a quorum can form."""
-        world, waits = self._world, self._waits()
+        world, waits = self._world, self.waits()
         world.clock.call_after(LOOKS_EVERY, self.look_after)
         if waits & RESEED_WAITED_FOR:
             self.reseed()
@@ -475,7 +475,7 @@ class Operator:
                 members = tuple(reason.about["arguments"].split())
                 self._world.scheduler.post(e.ReleaseAsked(number=self._asked, members=members))
 
-    def _waits(self) -> set[Code]:
+    def waits(self) -> set[Code]:
         """What the scheduler says that it waits for."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         return set() if model is None else {reason.code for reason in reasons(model, now)}

@@ -1,4 +1,4 @@
-"""What one simulated world is made of: values, drawn from a seed by `swarm` or given by hand."""
+"""The description of one simulated world, which `swarm` draws from a seed or a user writes."""
 
 from __future__ import annotations
 
@@ -6,58 +6,37 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve, field, fields, frozen
 
 from etcdmesos.adapters.backups.change_log.following import Following
 from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
 from etcdmesos.adapters.restore.checking import checked
-from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import (
-    Artifacts,
-    BackupSettings,
-    ReseedPolicy,
-    Restorer,
-    RestoreSettings,
-    Settings,
-    TlsSettings,
-    VolumeSettings,
-)
+from etcdmesos.cluster.state.settings import ReseedPolicy, Settings
+from etcdmesos.config.field_types import check_types
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.errors import BadUsage
 from etcdmesos.executor.controller import Controller as ExecutorController
 from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.model import Model as ExecutorModel
 from etcdmesos.locator.finder import Finder
+from etcdmesos.simulation.configuration import MASTER, TARGET, agent_for, simulated_settings
 from etcdmesos.simulation.etcd import EtcdClient
-from etcdmesos.simulation.etcd.options import Version
-from etcdmesos.simulation.mesos.options import AgentSpec
+from etcdmesos.simulation.faults import registered
+from etcdmesos.simulation.judging import ImpossibleWorld
+from etcdmesos.simulation.mesos.options import AgentSpec, zone_name
 from etcdmesos.simulation.virtual_world import Course
 from etcdmesos.statemachine.step import Event, Step
 
 __all__ = ["Cores", "Options", "real_cores"]
 
-PROBE_INTERVAL_SETTLING = 0.25
-"""Seconds; nobody waits for a simulated start, and its probes would be most of a schedule."""
-STANDBY_LOOK = 60.0
-"""Seconds, and four probes; nobody reads what a simulated standby shows."""
-
-
-BACKUP_AGAIN = 10.0
-"""Seconds to the first repetition of a backup that failed; simulated faults are short."""
-
-RESTORE_ATTEMPTS, RESTORE_LIMIT, RESTORE_NOT_AGAIN = 5, 120.0, 300.0
-"""Attempts; seconds for fetching and for seeding, and until a restored cluster may be restored
-again unasked.  Nobody waits an hour for a simulated one."""
-
-VOLUMES_ROLE = "etcd"
-BESIDE_VOLUME = 512.0
-"""MiB of a sandbox that has no data in it."""
-CERTIFIED_FOR = 3600.0
-"""Seconds that a member's certificate is good for."""
+_SETTING = {"replaced_by": "config"}
+_POSITIVE = ("probe_interval", "ping_timeout", "write_pause", "fault_pause", "fault_seconds")
 
 
 @frozen
@@ -85,179 +64,219 @@ def real_cores() -> Cores:
     return Cores(cluster.start, cluster.step, executor.step, executor.start)
 
 
+def _setting(default: object) -> Any:
+    """Define an argument that configures the scheduler of a world without `config`."""
+    return field(default=default, metadata=_SETTING)
+
+
+def _reseed_policy(value: ReseedPolicy | str) -> ReseedPolicy:
+    try:
+        return ReseedPolicy(value)
+    except ValueError:
+        raise BadUsage("Options.reseed_policy must be 'timeout' or 'proven'") from None
+
+
 @frozen(kw_only=True)
 class Options(Course):
-    """One world, before anything happens in it.  Times are in seconds."""
+    """One world, before anything happens in it.  Times are in seconds.
+
+    Raises BadUsage for an invalid value.
+    """
 
     seed: int = 0
-    cluster_size: int = 3
+    """The source of all random choices."""
     agents: int = 4
-    single_instance: bool = True
+    """The number of Mesos agents."""
     zones: int = 0
-    """Into how many zones the agents are put in turn; 0: they name none."""
-    constraints: str = ""
-    """Placement constraints, as the scheduler's flag takes them."""
+    """The number of zones, which get the agents in turn.  With 0, agents have no zone."""
     etcd_version: str = "3.5.30"
-    probe_interval: float = 2.0
-    probe_jitter: float = 0.0
-    """Probe intervals vary by this share."""
-    bootstrap_limit: float = 180.0
-    """The controller's patience with a launch, as its settings have it."""
-    elected: bool = True
-    """Whether two schedulers run, and an election in ZooKeeper says which of them acts."""
-    session_timeout: float = 4.0
-    """Of their sessions with ZooKeeper."""
+    """The version that the simulated etcd imitates."""
     ping_timeout: float = 15.0
-    """The master's `--agent_ping_timeout`; five of them, and an agent is unreachable."""
+    """The master's `--agent_ping_timeout`.  An agent is unreachable after five of them."""
     keeps_sandboxes: bool = False
-    """Whether agents keep the sandboxes of executors that ended, as they do while there is room; or
-    delete them at once, as on a full disk."""
-    early: bool = False
-    """Whether faults begin before the cluster was healthy once."""
-    write_pause: float = 2.0
-    """Between two writes of the clients."""
-    static_clients: bool = False
-    """Whether clients go on writing to the addresses that they know while none is announced."""
-    auto_reseed: bool = True
-    reseed_timeout: float = 240.0
-    reseed_policy: ReseedPolicy = ReseedPolicy.TIMEOUT
-    """As the scheduler's flags have them."""
-    operator: bool = True
-    """Whether somebody orders a reseed at last, when that is waited for."""
-    tls: bool = False
-    """Whether members have certificates."""
-    etcd_user: bool = False
-    """Whether the scheduler knows a user of etcd, for when those are switched on."""
-    compare_interval: float = 0.0
-    """Between two comparisons of the members' data; 0: they are never compared."""
-    snapshot_count: int = 0
-    """etcd's flag; 0: its default.  With a low one, new members get the leader's snapshot."""
-    backup_interval: float = 0.0
-    """Between two backups; 0: none are taken."""
-    backup_keep: int = 48
-    backup_partial: bool = False
-    """Whether the target keeps what was cut off half-way."""
-    backups_lost: bool = False
-    """Whether the target never takes anything again once all else is healed."""
-    change_log_interval: float = 0.0
-    """Within which a write is stored; 0: there is no change log."""
-    tail_bytes: int = TAIL_BYTES
-    """How much of the change log a scheduler keeps in memory."""
-    restore_from: bool = False
-    """Whether a new cluster is to begin from the newest backup that lies there."""
-    restore_automatic: bool = False
-    restore_older: bool = False
-    """As the scheduler's flags have them."""
-    restore_answered: bool = False
-    """Whether somebody orders a restore when that is waited for."""
-    volume_size: float = 0.0
-    """MiB of the persistent volume of each member; 0: their data is in their sandboxes."""
+    """Whether agents keep the sandboxes of dead tasks, or delete them at once as on a full disk."""
     one_volume_per_agent: bool = False
     """Whether an agent's disk is too small for a second volume."""
+    early: bool = False
+    """Whether faults begin before the cluster has been healthy."""
+    write_pause: float = 2.0
+    """The average time between two writes of the client."""
+    static_clients: bool = False
+    """Whether the client writes to the addresses that it knows while no member is announced."""
+    operator: bool = True
+    """Whether an operator orders a reseed after the faults have stopped, if one is needed."""
+    restore_answered: bool = False
+    """Whether an operator orders a restore when the status asks for one."""
+    backup_partial: bool = False
+    """Whether the backup target keeps interrupted uploads."""
+    backups_lost: bool = False
+    """Whether the backup target rejects all requests after the other faults have stopped."""
+    restore_from: bool = False
+    """Whether the target has an earlier cluster's backups, and the cluster starts from them."""
     outsiders: int = 0
-    """Members of a living cluster that is to be taken in; 0: the cluster begins here."""
+    """The number of members in an external cluster that the scheduler adopts."""
     neighbour: bool = False
     """Whether another framework of the same name has tasks at first."""
     frameworks_hidden: bool = False
-    """Whether the master's ACLs hide that one, as all others, until everything is healed."""
+    """Whether the master's ACLs hide that framework until the faults stop."""
     proxy: bool = False
     """Whether a proxy runs, and an application writes through it."""
     proxy_has_admin_urls: bool = False
-    """Whether the proxy's -admin-urls has the schedulers' first addresses."""
+    """Whether the proxy's `-admin-urls` has the schedulers' first addresses."""
     proxy_firewalled: bool = False
     """Whether the proxy can never reach the admin port, even after the faults have stopped."""
 
-    def agent_specs(self) -> tuple[AgentSpec, ...]:
-        """What the agents are like, one after the other."""
-        spec = AgentSpec()
-        if self.one_volume_per_agent:
-            spec = evolve(spec, disk=2 * self.volume_size - 1.0)
-        if not self.zones:
-            return (spec,) * self.agents
-        return tuple(
-            evolve(
-                spec,
-                region="region",
-                zone=f"zone-{number % self.zones}",
-                attributes=(("half", "ab"[number % 2]),),
-            )
-            for number in range(self.agents)
-        )
+    config: SchedulerConfig | None = None
+    """The scheduler's configuration, with its real timeouts.  It replaces all arguments below,
+    which describe a scheduler for tests that retries sooner."""
+    cluster_size: int = _setting(3)
+    """`-cluster-size`."""
+    single_instance: bool = _setting(True)
+    """`-single-instance-per-slave`."""
+    constraints: str = _setting("")
+    """`-constraints`.  The agents are `agent-1` and so on, in `zone-0` and so on."""
+    volume_size: float = _setting(0.0)
+    """`-volume-size`, in MiB."""
+    elected: bool = _setting(True)
+    """Whether two schedulers run, and ZooKeeper elects the active one."""
+    session_timeout: float = _setting(4.0)
+    """`-zk-session-timeout-seconds`."""
+    probe_interval: float = _setting(2.0)
+    """`-probe-interval-seconds`."""
+    probe_jitter: float = _setting(0.0)
+    """The share by which probe intervals vary."""
+    bootstrap_limit: float = _setting(180.0)
+    """How long a new cluster's tasks may take to start."""
+    auto_reseed: bool = _setting(True)
+    """`-auto-reseed`."""
+    reseed_timeout: float = _setting(240.0)
+    """`-reseed-timeout`, without its minimum."""
+    reseed_policy: ReseedPolicy = field(
+        default=ReseedPolicy.TIMEOUT, converter=_reseed_policy, metadata=_SETTING
+    )
+    """`-reseed-policy`: `"timeout"` or `"proven"`."""
+    tls: bool = _setting(False)
+    """Whether members have certificates.  They are valid for an hour."""
+    etcd_user: bool = _setting(False)
+    """Whether the scheduler has an `-etcd-credentials-file`."""
+    compare_interval: float = _setting(0.0)
+    """`-compare-interval`."""
+    snapshot_count: int = _setting(0)
+    """etcd's `--snapshot-count`, or 0 for its default."""
+    backup_interval: float = _setting(0.0)
+    """`-backup-interval`, without its minimum.  With 0, no backups are taken."""
+    backup_keep: int = _setting(48)
+    """`-backup-keep`, as a number of backups."""
+    change_log_interval: float = _setting(0.0)
+    """`-change-log-interval`."""
+    tail_bytes: int = _setting(TAIL_BYTES)
+    """How much of the change log the scheduler keeps in memory."""
+    restore_automatic: bool = _setting(False)
+    """Whether `-restore-policy` is `auto`."""
+    restore_older: bool = _setting(False)
+    """`-restore-older`."""
+
+    def __attrs_post_init__(self) -> None:
+        check_types(self)
+        _check_values(self)
+        try:
+            self.settings()
+        except ImpossibleWorld as error:
+            raise BadUsage(f"Options.etcd_version: {error}") from None
+
+    def scheduler_config(self) -> SchedulerConfig:
+        """Return `config`, or else the configuration that the other arguments describe."""
+        return self.config or _test_config(self)
 
     def settings(self) -> Settings:
-        """The controller's settings in this world."""
-        return Settings(
-            cluster_name="simulated",
-            framework_name="etcd-simulated",
-            cluster_size=self.cluster_size,
+        """Return the controller's settings in this world."""
+        settings = simulated_settings(self.scheduler_config(), self.etcd_version)
+        settings = evolve(
+            settings,
             adopt=tuple(f"http://outside-{n}:2379" for n in range(1, self.outsiders + 1)),
-            artifacts=Artifacts(
-                executor_uri="http://scheduler/executor",
-                etcd_uri=f"http://scheduler/etcd-{self.etcd_version}",
-                etcd_sha256="00" * 32,
-                restorer=self._restorer(),
-                etcd_version=self.etcd_version,
-            ),
-            single_instance_per_agent=self.single_instance,
-            constraints=parse(self.constraints),
-            elected=self.elected,
-            standby_look=max(STANDBY_LOOK, 4 * self.probe_interval),
-            probe_interval=self.probe_interval,
-            probe_jitter=self.probe_jitter,
-            probe_interval_settling=PROBE_INTERVAL_SETTLING,
-            membership_interval=max(10.0, self.probe_interval),
-            bootstrap_limit=self.bootstrap_limit,
-            compare_interval=self.compare_interval,
-            etcd_options=(f"snapshot-count={self.snapshot_count}",) if self.snapshot_count else (),
-            auto_reseed=self.auto_reseed,
-            reseed_timeout=self.reseed_timeout,
-            reseed_policy=self.reseed_policy,
-            # Nobody waits an hour for a simulated attempt.
-            reseed_again=10.0,
-            reseed_again_most=60.0,
-            tls=TlsSettings(lifetime=CERTIFIED_FOR) if self.tls else None,
-            **self._volumes(),
-            backups=self._backups(),
-            restore=self._restore(),
+            restore=evolve(settings.restore, source=Source() if self.restore_from else None),
         )
+        return settings if self.config else _test_settings(self, settings)
 
-    def _volumes(self) -> dict[str, Any]:
-        if not self.volume_size:
-            return {}
-        return {
-            "volumes": VolumeSettings(size=self.volume_size, role=VOLUMES_ROLE),
-            "role": VOLUMES_ROLE,
-            "disk": BESIDE_VOLUME,
-        }
+    def agent_specs(self) -> tuple[AgentSpec, ...]:
+        """Return the resources and the place of each agent."""
+        settings = self.settings()
+        return tuple(self._agent(settings, number) for number in range(self.agents))
 
-    def _backups(self) -> BackupSettings | None:
-        if not self.backup_interval:
-            return None
-        return BackupSettings(
-            target="s3://simulated/etcd",
-            tool="etcd-mesos simulated",
-            interval=self.backup_interval,
-            keep=Keep(count=self.backup_keep),
-            change_log_interval=self.change_log_interval,
-            again_first=BACKUP_AGAIN,
-        )
+    def _agent(self, settings: Settings, number: int) -> AgentSpec:
+        zone = zone_name(number % self.zones) if self.zones else ""
+        if self.config:
+            spec = agent_for(settings, zone)
+        elif zone:
+            spec = AgentSpec(region="region", zone=zone, attributes=(("half", "ab"[number % 2]),))
+        else:
+            spec = AgentSpec()
+        if self.one_volume_per_agent and settings.volumes:
+            return evolve(spec, disk=2 * settings.volumes.size - 1.0)
+        return spec
 
-    def _restore(self) -> RestoreSettings:
-        return RestoreSettings(
-            source=Source() if self.restore_from else None,
-            automatic=self.restore_automatic,
-            older=self.restore_older,
-            attempts=RESTORE_ATTEMPTS,
-            again_most=60.0,
-            limit=RESTORE_LIMIT,
-            not_again=RESTORE_NOT_AGAIN,
-        )
 
-    def _restorer(self) -> Restorer:
-        version = Version(self.etcd_version)
-        return Restorer(
-            name="etcdctl" if version.minor == (3, 4) else "etcdutl",
-            uri="http://scheduler/restorer",
-            sha256="11" * 32,
-            bumps=version.bumps_revisions,
-        )
+def _check_values(options: Options) -> None:
+    if not isinstance(options.config, SchedulerConfig | None):
+        raise BadUsage("Options.config must be a SchedulerConfig")
+    for argument in fields(Options):
+        name, value = argument.name, getattr(options, argument.name)
+        if name in _POSITIVE and value <= 0:
+            raise BadUsage(f"Options.{name} must be more than 0")
+        if name != "seed" and isinstance(value, int | float) and value < 0:
+            raise BadUsage(f"Options.{name} must not be negative")
+        if options.config and argument.metadata == _SETTING and value != argument.default:
+            raise BadUsage(f"Options.{name} cannot be used with config: change the config instead")
+    if unknown := sorted(set(options.faults) - set(registered())):
+        raise BadUsage(f"Options.faults: {unknown[0]!r} is not one of faults.registered()")
+
+
+def _test_config(options: Options) -> SchedulerConfig:
+    """Return the configuration of a world without `config`.  Its files are never opened."""
+    snapshot_count = options.snapshot_count
+    config = SchedulerConfig(
+        master=MASTER,
+        cluster_size=options.cluster_size,
+        zk_framework_persist="zk://zookeeper:2181/etcd" if options.elected else "file:///record",
+        zk_session_timeout_seconds=options.session_timeout,
+        single_instance_per_slave=options.single_instance,
+        constraints=(options.constraints,),
+        etcd_option=(f"snapshot-count={snapshot_count}",) if snapshot_count else (),
+        etcd_credentials_file="etcd.login" if options.etcd_user else "",
+        compare_interval=options.compare_interval,
+        ca_cert_file="ca.crt" if options.tls else "",
+        ca_key_file="ca.key" if options.tls else "",
+        probe_interval_seconds=options.probe_interval,
+        auto_reseed=options.auto_reseed,
+        reseed_policy=options.reseed_policy.value,
+        backup_url=TARGET if options.backup_interval else "",
+        backup_keep=str(options.backup_keep),
+        change_log_interval=options.change_log_interval,
+        restore_policy="auto"
+        if options.restore_automatic and options.backup_interval
+        else "manual",
+        restore_older=options.restore_older,
+    )
+    if size := options.volume_size:
+        return evolve(config, volume_size=size, mesos_role="etcd", sandbox_disk_limit=512.0)
+    return config
+
+
+def _test_settings(options: Options, settings: Settings) -> Settings:
+    """Set what no flag can, so that a short and cheap run reaches many states."""
+    tls, backups = settings.tls, settings.backups
+    return evolve(
+        settings,
+        constraints=parse(options.constraints),  # they may name simulated agents
+        standby_look=max(60.0, 4 * options.probe_interval),
+        probe_jitter=options.probe_jitter,
+        probe_interval_settling=0.25,
+        membership_interval=max(10.0, options.probe_interval),
+        bootstrap_limit=options.bootstrap_limit,
+        reseed_timeout=options.reseed_timeout,
+        reseed_again=10.0,
+        reseed_again_most=60.0,
+        tls=tls and evolve(tls, lifetime=3600.0),
+        backups=backups and evolve(backups, interval=options.backup_interval, again_first=10.0),
+        restore=evolve(settings.restore, attempts=5, again_most=60.0, limit=120.0, not_again=300.0),
+    )

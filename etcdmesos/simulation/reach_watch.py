@@ -109,7 +109,7 @@ class ReachWatch:
 
     def declared_dead(self, host: Host) -> None:
         """Count the machine's current absence as long enough: the operator has ended the wait."""
-        self._absences[host.name].began -= self._world.options.reseed_timeout
+        self._absences[host.name].began -= self._world.initial_settings.reseed_timeout
 
     def restarted(self, host: Host) -> None:
         """The scheduler has the held etcd on this machine started again."""

@@ -91,7 +91,7 @@ def run(
         _move_in(world)
         durable = world.books.durable
         if (
-            options.volume_size
+            world.initial_settings.volumes
             and durable is not None
             and durable.framework_id
             and not uninstall_blocker(durable)
@@ -263,8 +263,8 @@ class Report:
         if outcome.violation:
             self.violations.append(outcome)
 
-    def text(self, seconds: float) -> str:
-        """Everything, for people; `seconds` is how long it took."""
+    def text(self, seconds: float, *, counters: bool = True) -> str:
+        """Return the summary of a run that took `seconds`, with or without the long counters."""
         days = self.simulated_seconds / 86400
         full = f"{self.counted} of them full (reached healthy, at least 5 faults and 100 steps)"
         done = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
@@ -273,13 +273,18 @@ class Report:
             f"schedules   {self.schedules}, {full}",
             f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {done}",
             f"rate        {self.schedules / seconds:.1f} schedules/s, {times}",
-            *_table("faults", self.faults),
-            *_table("skipped", self.faults_skipped),
-            *_table("phases", self.phases),
-            *_table("checks", self.checks),
         ]
-        if unchecked := not_run(self.checks):
-            lines.append(f"not checked {', '.join(unchecked)}")
+        unchecked = not_run(self.checks)
+        if counters:
+            lines += _table("faults", self.faults) + _table("skipped", self.faults_skipped)
+            lines += _table("phases", self.phases) + _table("checks", self.checks)
+            lines += [f"not checked {', '.join(unchecked)}"] if unchecked else []
+        else:
+            lines += [
+                f"faults      {self.faults.total():,}",
+                f"skipped     {self.faults_skipped.total():,}",
+                f"not checked {len(unchecked)} of {len(self.checks)} oracles; -verbose lists them",
+            ]
         lines.append(f"violations  {len(self.violations)}")
         return "\n".join(lines)
 

@@ -160,6 +160,8 @@ class SchedulerHost(Supervised[Model, Record]):
 
     def _make(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         world = self._world
+        if not world.config.zk_framework_persist and world.books.durable is not None:
+            world.records.replace(None)  # it was only in the memory of the last process
         self._watches = []
         self._client = world.zookeeper_client(clock, self.host.name, self.process)
         offset = world.random.uniform(0.0, 1e5)
@@ -174,8 +176,10 @@ class SchedulerHost(Supervised[Model, Record]):
             offset=offset,
         )
         core.on_error = self._failed
-        etcd = world.cores.etcd_client(world.network, self.host.name)
-        core.attach(EtcdPort(etcd, core.post, world.options.etcd_user, self.host.cpu_wait))
+        etcd = world.cores.etcd_client(
+            world.network, self.host.name, world.config.probe_timeout_seconds
+        )
+        core.attach(EtcdPort(etcd, core.post, world.has_etcd_user, self.host.cpu_wait))
         core.attach(_Answers())
         core.attach(AuthorityPort(world.clock, core.post))
         if world.storage is not None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.executor.settings import PROBE_INTERVAL
 from etcdmesos.simulation.backups.storage import PARTY, Storage
 from etcdmesos.simulation.channel import Channels
@@ -22,7 +23,7 @@ from etcdmesos.simulation.etcd import EtcdWorld
 from etcdmesos.simulation.executor_host import ExecutorHosts
 from etcdmesos.simulation.facts import Fact
 from etcdmesos.simulation.judging import Judge, not_run
-from etcdmesos.simulation.mesos.options import EVERYBODY, FrameworkInfo, MesosOptions
+from etcdmesos.simulation.mesos.options import FrameworkInfo, MesosOptions
 from etcdmesos.simulation.mesos.world import SimulatedMesos
 from etcdmesos.simulation.narrator import Narrator
 from etcdmesos.simulation.observer import Observer, WatchedExecutor
@@ -45,8 +46,8 @@ SCHEDULERS = ("scheduler-a", "scheduler-b")
 """Two machines.  With an election, one runs a standby; without, it stays empty until a fault has
 the scheduler replaced while that is only stopped."""
 
-NEIGHBOUR_AHEAD = 5.0
-"""Seconds that the other framework, or the cluster outside, has before ours begins."""
+HEAD_START = 5.0
+"""The seconds in which agents register, and other clusters start, before the scheduler does."""
 
 
 class World(VirtualWorld):
@@ -57,16 +58,21 @@ class World(VirtualWorld):
         options: Options,
         cores: Cores | None = None,
         write: Callable[[str], object] | None = None,
+        *,
+        oracles: bool = True,
     ) -> None:
-        """`write` gets the trace, line by line."""
+        """`write` gets the trace, line by line.  Without `oracles`, nothing is judged."""
         super().__init__(options.seed, write)
         self.options = options
         self.cores = cores or real_cores()
-        self.settings = options.settings()
+        self.config = options.scheduler_config()
+        self.initial_settings = options.settings()
+        self.settings = self.initial_settings
+        """The settings of the next scheduler that starts.  Faults and the operator change them."""
         self.healed_at = 0.0
         self.narrator = Narrator(self.trace)
         self.books = Books(self.settings)
-        self._judge = Judge(self.books, registered())
+        self._judge = Judge(self.books, registered() if oracles else ())
         self.listeners: list[Callable[[Fact], None]] = []
         """Told of every fact that the oracles have accepted."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
@@ -116,7 +122,7 @@ class World(VirtualWorld):
         self.proxy = ProxyHost(self) if options.proxy else None
 
     def _backup_storage(self) -> Storage | None:
-        if not self.options.backup_interval:
+        if self.settings.backups is None:
             return None
         self.network.add_party(PARTY)
         random, partial = self.apart("backups"), self.options.backup_partial
@@ -136,8 +142,8 @@ class World(VirtualWorld):
             self.neighbour.start()
         if self.outsiders is not None:
             self.outsiders.start()
-        if self.neighbour is not None or self.outsiders is not None:
-            self.run(NEIGHBOUR_AHEAD)
+        if self.neighbour is not None or self.outsiders is not None or self.options.config:
+            self.run(HEAD_START)
         for scheduler in self.schedulers:
             scheduler.start()
         if self.proxy is not None:
@@ -173,6 +179,11 @@ class World(VirtualWorld):
             scheduler.kill()
 
     @property
+    def has_etcd_user(self) -> bool:
+        """Whether the scheduler can log in when etcd's authentication is enabled."""
+        return bool(self.config.etcd_credentials_file)
+
+    @property
     def oracles_not_run(self) -> list[str]:
         """The names of the oracles that have received no fact so far."""
         return not_run(self.books.checks)
@@ -192,13 +203,17 @@ class World(VirtualWorld):
     ) -> tuple[CommandPort[Command], ...]:
         """What a scheduler process talks to Mesos through."""
         volumes = self.settings.volumes
-        role = volumes.role if volumes is not None else EVERYBODY
-        info = FrameworkInfo(name=self.settings.framework_name, role=role, webui_url=admin_url)
+        info = FrameworkInfo(
+            name=self.settings.framework_name,
+            failover_timeout=failover_timeout(self.config),
+            role=volumes.role if volumes is not None else self.settings.role,
+            webui_url=admin_url,
+        )
         return (self.mesos.scheduler_port(party, post, info),)
 
     def zookeeper_client(self, clock: ProcessClock, party: str, process: int) -> Client:
         """What a scheduler process talks to ZooKeeper through."""
-        timeout = self.options.session_timeout
+        timeout = self.config.zk_session_timeout_seconds
         return Client(self.zookeeper, self._connections, clock, party, process, timeout)
 
     def heal(self) -> None:

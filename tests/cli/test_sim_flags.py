@@ -1,11 +1,19 @@
-"""What the simulation refuses to begin."""
+"""The flags and the output of etcd-mesos-sim."""
 
 from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
 from etcdmesos.cli import sim
 from etcdmesos.errors import BadUsage
+from tests.waiting import until
 
 
 @pytest.mark.parametrize(
@@ -19,9 +27,78 @@ from etcdmesos.errors import BadUsage
         ("-sweep -cluster-size=5", "-cluster-size cannot be used with -sweep"),
         ("-case=reseed", "is not a valid case"),
         ("-planted-bug=x", "unknown bug 'x'"),
+        ("-agents=6 -sweep", "-sweep cannot be used with -agents"),
+        ("-agents=1000000", "-agents=1000000: must be 1 to 100"),
+        ("-zones=0", "-zones=0: must be 1 to 100"),
+        ("-failure=flood", "'flood' is not one of member"),
+        ("-zones=2 -seed=1", "add one -failure"),
+        ("-restore-policy=auto", "needs -backup-url"),
     ],
 )
 def test_what_would_never_end_is_refused(flag: str, says: str) -> None:
     """In one line, and before any process is started."""
     with pytest.raises(BadUsage, match=says):
         sim.run(flag.split())
+
+
+CONFIG = """\
+master: zk://user:hunter2@localhost:1/mesos
+cluster-size: 5
+ca-cert-file: missing.crt
+ca-key-file: missing.key
+backup-url: s3://backups/etcd
+backup-credentials-file: missing.s3
+constraints: hostname:LIKE:node-.*
+etcd-option: auth-token=jwt,hunter2
+"""
+
+
+def test_a_report_needs_no_secret_and_flags_override_the_file(tmp_path, capsys):
+    (path := tmp_path / "scheduler.yaml").write_text(CONFIG)
+    flags = "-cluster-size=3 -member-timeout=10s -agents=3 -failure=machine -seeds=1 -jobs=1"
+    assert sim.run([f"-config={path}", "-output=json", *flags.split()]) == 0
+    report = json.loads(output := capsys.readouterr().out)
+    assert "hunter2" not in output
+    assert report["simulated"] == {"members": 3, "agents": 3, "zones": 3, "seeds": 1}
+    ignored = ["-etcd-option=auth-token", "-constraints=hostname:LIKE:node-.*"]
+    assert report["not_simulated"] == ignored
+    row = report["failures"]["machine"]
+    assert (row["seconds_until_members_back"], row["advice"]["flags"]) == (None, "-agents=4")
+    assert 10 < row["advice"]["effects"]["seconds_until_members_back"] < 30
+
+
+def test_a_mistake_in_the_file_is_reported_with_its_line(tmp_path):
+    (path := tmp_path / "scheduler.yaml").write_text("master: m:5050\ncluster-size: 9\n")
+    with pytest.raises(BadUsage, match=r"scheduler.yaml:2: -cluster-size=9"):
+        sim.run([f"-config={path}"])
+
+
+def test_the_summary_is_short_unless_it_is_verbose(capsys, monkeypatch):
+    """The variables of other programs do not turn it into a report."""
+    monkeypatch.setenv("ETCD_MESOS_CONFIG", "missing.yaml")
+    monkeypatch.setenv("ETCD_MESOS_OUTPUT", "yaml")
+    sim.run(["-seeds=1", "-cluster-size=1"])
+    first, *middle, last = capsys.readouterr().out.splitlines()
+    assert first.startswith("schedules   1,")
+    assert last == "violations  0"
+    assert len(middle) <= 5
+    sim.run(["-seeds=1", "-cluster-size=1", "-verbose"])
+    assert "no_stray_survives" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("victim", ["worker", "parent"])
+def test_all_processes_exit_when_one_is_killed(victim):
+    command = [sys.executable, "-m", "etcdmesos.cli.sim", "-minutes=5", "-jobs=2"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
+            until(lambda: len(children.read_text().split()) == 2, "two workers")
+            worker = int(children.read_text().split()[0])
+            os.kill(worker if victim == "worker" else process.pid, signal.SIGKILL)
+            _, errors = process.communicate(timeout=60)  # the workers also hold the pipe open
+        finally:
+            process.kill()
+    if victim == "worker":
+        assert process.returncode == 1
+        assert errors.startswith("etcd-mesos-sim: a worker process has died")
+        assert errors.count("\n") == 1

@@ -485,8 +485,14 @@ def test_what_the_standard_library_imports_lazily_comes_along() -> None:
     assert found.stdout.split() == ["glob", "glob.x"]
 
 
-def test_the_simulation_runs_in_several_processes():
+def test_the_simulation_runs_in_several_processes(tmp_path):
     """The workers need the archive's compiled modules too."""
     command = [executable("etcd-mesos-sim"), "-seeds=1", "-jobs=2"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-    assert done.returncode == 0, done.stderr
+    (config := tmp_path / "scheduler.yaml").write_text("backup-url: s3://backups/etcd\n")
+    report = [f"-config={config}", "-failure=member"]
+    for flags, expected in ([], "violations  0"), (report, "All times are simulated"):
+        done = subprocess.run(
+            [*command, *flags], capture_output=True, text=True, timeout=300, check=False
+        )
+        assert done.returncode == 0, done.stderr
+        assert expected in done.stdout

@@ -224,7 +224,7 @@ class ChangeLogPort(_TargetPort):
             super().submit(command)
             return
         world = self._process.world
-        seconds = world.observer.log.random.uniform(0.0, world.options.probe_interval)
+        seconds = world.observer.log.random.uniform(0.0, world.initial_settings.probe_interval)
         self._clock.call_after(0.0 if command.restart_at else seconds, self._look, command, 0.0)
 
     def close(self) -> None:

@@ -76,7 +76,7 @@ class Watch:
             return EtcdMesosError("the member belongs to another cluster")
         if process.member_id in process.raft.state.learners:
             return EtcdMesosError("the member is a learner")
-        refused = process.raft.state.users and not self._world.options.etcd_user
+        refused = process.raft.state.users and not self._world.has_etcd_user
         return EtcdMesosError("etcdserver: user name is empty") if refused else None
 
     def look(self) -> tuple[int, Users]:

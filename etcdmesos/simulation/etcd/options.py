@@ -10,12 +10,16 @@ from attrs import field, frozen
 from etcdmesos.simulation.etcd.surroundings import Timing
 from etcdmesos.simulation.invariants import ImpossibleWorld
 
-__all__ = ["EtcdOptions", "Version"]
+__all__ = ["OPTIONS_WITH_EFFECT", "EtcdOptions", "Version"]
 
 
+OPTIONS_WITH_EFFECT = (
+    "heartbeat-interval", "election-timeout", "pre-vote", "snapshot-count", "quota-backend-bytes",
+)  # fmt: skip
+"""The names in -etcd-option that change the simulated etcd."""
 _WITHOUT_EFFECT = (
     "logger", "log-outputs", "log-level", "listen-peer-urls", "listen-client-urls",
-    "auto-compaction-mode", "auto-compaction-retention", "max-wals",
+    "auto-compaction-mode", "auto-compaction-retention", "max-wals", "listen-metrics-urls",
     "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "peer-cert-file",
     "peer-key-file", "peer-trusted-ca-file", "peer-cert-allowed-hostname",
     "experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification",

@@ -101,7 +101,7 @@ class OperatorCloses(Fault):
 
     def inject(self, world: World) -> None:
         world.operator.close()
-        seconds = self.seconds + 2 * world.options.change_log_interval
+        seconds = self.seconds + 2 * world.initial_settings.change_log_interval
         world.clock.call_after(seconds, world.operator.reopen)
         for number in range(FETCHES):
             world.clock.call_after(2 * seconds * number / FETCHES, self._fetch, world)

@@ -166,10 +166,16 @@ class DiskLost(Fault):
         dark = [name for name in world.mesos.agents if not world.hosts[name].up]
         agent = chosen(dark or _powered(world), self.pick)
         world.mesos.power_off(agent)
-        disk = world.hosts[agent].disk
-        for sandbox in {path.partition("/data/")[0].partition("/aside/")[0] for path in disk.paths}:
-            world.executors.collect(world.hosts[agent], sandbox)
+        erase_data(world, agent)
         world.undo_after(self.seconds, partial(world.mesos.power_on, agent))
+
+
+def erase_data(world: World, agent: str) -> None:
+    """Delete the contents of all sandboxes and volumes on that machine."""
+    host = world.hosts[agent]
+    folders = {path.partition("/data/")[0].partition("/aside/")[0] for path in host.disk.paths}
+    for folder in sorted(folders):
+        world.executors.collect(host, folder)
 
 
 # Machines that vanish without a word: no connection to them ends, and whoever waits for an answer

@@ -129,7 +129,7 @@ class TimeOutInterrupted(Fault):
         away = majority(hosts(world), self.pick)
         pairs = [(one, p) for one in away for p in network.parties if p not in away]
         given_up = 6 * world.options.ping_timeout + 2.0
-        long = given_up + 0.6 * world.options.reseed_timeout
+        long = given_up + 0.6 * world.initial_settings.reseed_timeout
 
         def cut() -> None:
             if not world.healed:
@@ -306,4 +306,4 @@ def hosts(world: World) -> list[str]:
 def long_enough(world: World, pick: int, seconds: float) -> float:
     """Until Mesos has given an agent up, and mostly until a reseed has taken its place, too."""
     until = 5 * world.options.ping_timeout + seconds
-    return until + (world.options.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0)
+    return until + (world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0)

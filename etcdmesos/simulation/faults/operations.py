@@ -88,7 +88,7 @@ class ClusterResized(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        size = world.options.cluster_size
+        size = world.initial_settings.cluster_size
         world.operator.resize(1 + (size + self.pick % MAX_CLUSTER_SIZE) % MAX_CLUSTER_SIZE)
         world.undo_after(SLOWLY * self.seconds, lambda: world.operator.resize(size))
 
@@ -100,7 +100,7 @@ class MembersRolledOn(Fault):
     group = "operators"
 
     def available(self, world: World) -> bool:
-        return world.scheduler.running and world.options.probe_interval <= QUICK
+        return world.scheduler.running and world.initial_settings.probe_interval <= QUICK
 
     def inject(self, world: World) -> None:
         cpus = LESS if world.settings.cpus != LESS else 1.0
@@ -175,7 +175,7 @@ class UsersSwitched(Fault):
     def inject(self, world: World) -> None:
         on = any(p.raft.state.users for p in world.etcd.processes if p.ready)
         world.operator.switch_users(not on)
-        if not world.options.etcd_user:
+        if not world.has_etcd_user:
             seconds = SWITCHED_FOR * self.seconds
             world.undo_after(seconds, lambda: world.operator.switch_users(False))
 

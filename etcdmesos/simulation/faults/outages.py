@@ -103,7 +103,7 @@ class SurvivorOlderThanBackup(Fault):
         world.operator.pause(round(dark) + 1)
         world.clock.call_after(behind, world.operator.back_up)
         _power_cut(world, first, 0.0, dark + 1.0)
-        reseeded = 5 * world.options.ping_timeout + world.options.reseed_timeout + 60.0
+        reseeded = 5 * world.options.ping_timeout + world.initial_settings.reseed_timeout + 60.0
         for host in others:
             _power_cut(world, host, dark, dark + reseeded + self.seconds)
 

@@ -119,7 +119,7 @@ class OrderOvertaken(Fault):
 
     def inject(self, world: World) -> None:
         registry = world.mesos.registry
-        late = world.options.session_timeout + 5.0 + self.pick % 30
+        late = world.config.zk_session_timeout_seconds + 5.0 + self.pick % 30
         kill_a_majority(world, self.pick, 0.0, leave=2)
 
         def overtake() -> None:

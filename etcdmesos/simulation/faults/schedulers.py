@@ -69,7 +69,7 @@ class SchedulerCrashesAtLaunch(Fault):
         return world.scheduler.running
 
     def inject(self, world: World) -> None:
-        left = self.pick % (world.options.cluster_size + 1)
+        left = self.pick % (world.initial_settings.cluster_size + 1)
 
         def due(command: Command) -> bool:
             nonlocal left

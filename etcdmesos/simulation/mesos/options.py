@@ -8,7 +8,12 @@ from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSetti
 from etcdmesos.local_mesos.model.resources import EVERYBODY, Resources
 from etcdmesos.local_mesos.options import domain_info, render_attributes
 
-__all__ = ["EVERYBODY", "AgentSpec", "FrameworkInfo", "MesosOptions"]
+__all__ = ["AgentSpec", "FrameworkInfo", "MesosOptions", "zone_name"]
+
+
+def zone_name(number: int) -> str:
+    """Return the name of a simulated zone.  The first has the number 0."""
+    return f"zone-{number}"
 
 
 @frozen(kw_only=True)

@@ -41,9 +41,13 @@ class RecordHistory:
 
     def restore(self, saved: SavedRecord | None) -> None:
         """Start ZooKeeper with an earlier record, or none.  All sessions and schedulers end."""
+        self._world.restart_schedulers()
+        self._world.zookeeper.expire_all_sessions()
+        self.replace(saved)
+
+    def replace(self, saved: SavedRecord | None) -> None:
+        """Replace the record with an earlier one, or delete it, while no scheduler runs."""
         world, znodes = self._world, self._world.zookeeper.tree.znodes
-        world.restart_schedulers()
-        world.zookeeper.expire_all_sessions()
         znodes.pop(world.record_path, None)
         if saved is None:
             world.observer.record_replaced(None, 0.0)

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.output import table
 from etcdmesos.cli.ctl.status import ADDRESSES
+from etcdmesos.cli.table import table
 from etcdmesos.client import connection as admin_connection
 from etcdmesos.client.connection import Connection, Message, addresses
 from etcdmesos.client.errors import NoAnswer, Refused

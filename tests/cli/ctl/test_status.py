@@ -24,7 +24,7 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.output import table
+from etcdmesos.cli.table import table
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NotServing, WaitTimeout
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind

@@ -1,0 +1,140 @@
+"""The report of etcd-mesos-sim on what a configuration survives: its flags and its output."""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from attrs import asdict, evolve
+
+from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation.configuration import MASTER, not_simulated
+from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, measure
+from etcdmesos.simulation.survival.failures import FAILURES
+from etcdmesos.simulation.survival.report import (
+    AGENTS,
+    MAXIMUM,
+    SEEDS,
+    ZONES,
+    Row,
+    survival_report,
+    world_for,
+)
+from etcdmesos.units import duration
+
+from . import flags as f
+from .logs import say
+from .settings import FlagValues
+from .table import table
+
+FLAGS = tuple(evolve(flag, exact=True) for flag in f.group(
+    "What a configuration survives",
+    evolve(f.CONFIG, help="a scheduler's configuration file; the scheduler's flags and variables "
+           "override it"),
+    f.Flag("agents", f.whole_number, AGENTS, "number of agents that may run members"),
+    f.Flag("zones", f.whole_number, ZONES, "number of zones or racks, which share the agents"),
+    f.Flag("failure", f.OneOf(tuple(FAILURES)), (), "report only this failure", repeatable=True,
+           unset="all", takes="NAME"),
+    f.Flag("output", f.OneOf(("table", "json")), "table", "format of the report"),
+))  # fmt: skip
+
+
+def run(values: FlagValues) -> int:
+    """Print the report, and return the exit status.  Raises BadUsage."""
+    config = f.to_config(SchedulerConfig, {**values, "master": values["master"] or MASTER})
+    if values["seed"] is not None:
+        return _replay(config, values)
+    seeds = values["seeds"] if "seeds" in values.settings else SEEDS
+    rows = survival_report(
+        config,
+        agents=values["agents"],
+        zones=values["zones"],
+        failures=values["failure"] or tuple(FAILURES),
+        seeds=seeds,
+        jobs=values["jobs"] if "jobs" in values.settings else _cores(),
+    )
+    world = {
+        "members": config.cluster_size or DEFAULT_SIZE,
+        "agents": values["agents"],
+        "zones": values["zones"],
+        "seeds": seeds,
+    }
+    if values["output"] == "json":
+        failures = {name: asdict(row, value_serializer=_json_value) for name, row in rows.items()}
+        document = {
+            "simulated": world,
+            "not_simulated": not_simulated(config),
+            "failures": failures,
+        }
+        text = json.dumps(document, indent=2)
+    else:
+        text = "\n".join(_lines(world, rows, not_simulated(config)))
+    for line in text.splitlines():
+        say(line)
+    return 0
+
+
+def _replay(config: SchedulerConfig, values: FlagValues) -> int:
+    if len(values["failure"]) != 1 or values["output"] == "json":
+        raise BadUsage("-seed prints the trace of one run: add one -failure, and no -output")
+    options = evolve(world_for(config, values["agents"], values["zones"]), seed=values["seed"])
+    say(_summary(_cells(measure(options, values["failure"][0], say))))
+    return 0
+
+
+def _cores() -> int:
+    return min(len(os.sched_getaffinity(0)), MAXIMUM)
+
+
+def _json_value(_instance: object, _field: object, value: Any) -> Any:
+    return None if value == math.inf else value
+
+
+def _lines(
+    world: Mapping[str, int], rows: Mapping[str, Row], ignored: Sequence[str]
+) -> Iterator[str]:
+    yield f"Simulated with {_summary(world)}.  Each figure is the worst of the seeds.\n"
+    cells = [
+        {"failure": name, **_cells(row), "what happens": row.description}
+        for name, row in rows.items()
+    ]
+    yield table(cells, {name.upper(): name for name in cells[0]})
+    if advice := [line for name, row in rows.items() for line in _advice(name, row)]:
+        yield "\nWhat would help:"
+        yield from advice
+    yield "\nAll times are simulated, with a small database and the default timeouts of Mesos."
+    yield f"Clients write once a second.  An operator responds after {duration(OPERATOR_DELAY)}."
+    if ignored:
+        yield f"Not simulated: {' '.join(ignored)}"
+
+
+def _advice(failure: str, row: Row) -> Iterator[str]:
+    if row.advice is None:
+        return
+    before, after = _cells(row), _cells(row.advice.effects)
+    changed = {name: value for name, value in after.items() if value != before[name]}
+    yield f"  {failure}: {row.advice.flags} ({_summary(changed)})"
+    if row.advice.drawback:
+        yield f"    but {row.advice.drawback}"
+
+
+def _cells(effects: Effects) -> dict[str, str]:
+    return {
+        "no writes": _time(effects.seconds_without_writes, "for ever"),
+        "members back": _time(effects.seconds_until_members_back, "never"),
+        "lost writes": "all" if effects.all_data_lost else str(effects.lost_writes),
+        "two clusters": "yes" if effects.two_clusters else "no",
+        "operator": " + ".join(effects.operator_actions) or "no",
+    }
+
+
+def _time(seconds: float, if_infinite: str) -> str:
+    return if_infinite if math.isinf(seconds) else duration(round(seconds))
+
+
+def _summary(cells: Mapping[str, object]) -> str:
+    return ", ".join(f"{name}: {value}" for name, value in cells.items())

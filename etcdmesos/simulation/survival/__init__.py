@@ -1,0 +1,10 @@
+"""Reports what a scheduler's configuration survives.  See docs/library/survival.md.
+
+`failures` defines what breaks, and `experiment` measures one failure with the `clients`.  `advice`
+looks for a better setting, and `report` combines the runs.
+"""
+
+from etcdmesos.simulation.survival.experiment import DoesNotStart
+from etcdmesos.simulation.survival.report import Row, survival_report
+
+__all__ = ["DoesNotStart", "Row", "survival_report"]

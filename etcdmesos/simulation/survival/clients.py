@@ -1,0 +1,91 @@
+"""Clients that write once a second, and remember what they got.
+
+A client always finds a member if it can reach one, so it measures the cluster's availability and
+not that of a connection.  It does not depend on the scheduler's idea of health.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from etcdmesos.adapters.etcd.gateway import GatewayError
+from etcdmesos.simulation.etcd import EtcdClient, EtcdProcess
+from etcdmesos.simulation.world import World
+
+WRITE_INTERVAL = 1.0
+WRITE_TIMEOUT = 1.0
+RETRY_DELAY = 0.1
+
+
+class Client:
+    """A client on the machine `party`.  It sends its first write at once."""
+
+    def __init__(self, world: World, party: str) -> None:
+        self.party = party
+        self.acknowledged: set[str] = set()
+        self.served_by: list[tuple[float, int]] = []
+        """The time and the cluster ID of each acknowledgement."""
+        self.longest_outage = 0.0
+        """The longest time from sending a write that failed to the next acknowledgement."""
+        self.failing_since: float | None = None
+        self._world = world
+        self._random = world.apart(party)
+        self._etcd = EtcdClient(world.network, party, WRITE_TIMEOUT, user=True)
+        self._next_write = world.clock.call_after(0.0, self._write)
+
+    @property
+    def next_write_at(self) -> float:
+        """The time of the next write, or of the one in progress."""
+        return self._next_write.time
+
+    def members(self) -> list[EtcdProcess]:
+        """Return the running voters that this client can reach."""
+        return [
+            process
+            for process in self._world.etcd.processes
+            if process.ready
+            and process.member_id in process.raft.state.voters
+            and self._world.network.connected(self.party, process.host.name)
+        ]
+
+    def _write(self) -> None:
+        world = self._world
+        sent_at, members = world.clock.now, self.members()
+        if not members:
+            self._retry(sent_at)
+            return
+        working = [member for member in members if not member.host.disk.impaired]
+        member, key = self._random.choice(working or members), world.workload.next_key()
+
+        def answered(answer: int | GatewayError) -> None:
+            if isinstance(answer, GatewayError):
+                self._retry(sent_at)
+            else:
+                self._succeed(key, member.cluster_id)
+
+        self._etcd.put(member.options.client_url, key, answered)
+
+    def _retry(self, sent_at: float) -> None:
+        if self.failing_since is None:
+            self.failing_since = sent_at
+        self._next_write = self._world.clock.call_after(RETRY_DELAY, self._write)
+
+    def _succeed(self, key: str, cluster_id: int) -> None:
+        clock = self._world.clock
+        self.acknowledged.add(key)
+        self.served_by.append((clock.now, cluster_id))
+        if self.failing_since is not None:
+            self.longest_outage = max(self.longest_outage, clock.now - self.failing_since)
+            self.failing_since = None
+        self._next_write = clock.call_after(WRITE_INTERVAL, self._write)
+
+
+def two_clusters_served(clients: Iterable[Client]) -> bool:
+    """Return whether a cluster acknowledged a write after its successor had."""
+    successors: list[int] = []
+    for _, cluster_id in sorted(entry for client in clients for entry in client.served_by):
+        if cluster_id not in successors:
+            successors.append(cluster_id)
+        elif cluster_id != successors[-1]:
+            return True
+    return False

@@ -1,0 +1,181 @@
+"""Runs one failure in one world, and measures what clients got and what the disks hold."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from attrs import frozen
+
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.state import events
+from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.status.why import why
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation.facts import Fact, Stepped
+from etcdmesos.simulation.operator import PARTY
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.schedule import healthy
+from etcdmesos.simulation.survival.clients import Client, two_clusters_served
+from etcdmesos.simulation.survival.failures import CUT_OFF_CLIENT, FAILURES
+from etcdmesos.simulation.world import World
+
+STARTS_WITHIN = 300.0
+WARM_UP = (10.0, 25.0)
+"""The range of seconds for which clients write before the failure.  It spans one ping of Mesos."""
+OPERATOR_DELAY = 600.0
+"""The operator responds this many seconds after the failure began."""
+TIME_LIMIT = 1500.0
+"""What has not recovered this many seconds after the failure began never does."""
+STABLE_FOR = 10.0
+"""A run ends when the cluster has been complete for this many seconds."""
+NO_ROOM_FOR = 60.0
+"""It also ends when a serving cluster has waited this long for an agent with room."""
+_COMMANDS: dict[type, str] = {
+    events.DeclareDeadAsked: "declare-dead",
+    events.ReseedAsked: "reseed",
+    events.RestoreAsked: "restore",
+    events.ReleaseAsked: "release",
+}
+
+
+class DoesNotStart(BadUsage):
+    """The cluster cannot start on these agents, even without a failure."""
+
+
+@frozen(kw_only=True)
+class Effects:
+    """What a failure did.  Times are in simulated seconds, and infinite without a recovery."""
+
+    seconds_without_writes: float
+    seconds_until_members_back: float
+    lost_writes: int
+    """The acknowledged writes that the cluster lacks at the end, at one write a second."""
+    all_data_lost: bool
+    """Whether no disk or backup that is left has a copy of the data."""
+    two_clusters: bool
+    operator_actions: tuple[str, ...]
+    """The commands that the operator used."""
+
+
+def measure(
+    options: Options, failure: str, write: Callable[[str], object] | None = None
+) -> Effects:
+    """Run the failure with that name.  `write` gets the trace.  Raises DoesNotStart."""
+    return _Experiment(World(options, write=write, oracles=False), failure).run()
+
+
+class _Experiment:
+    def __init__(self, world: World, failure: str) -> None:
+        self._world = world
+        self._failure = FAILURES[failure]
+        self._warm_up = world.random.uniform(*WARM_UP)
+        if failure == "all-data" and (backups := world.settings.backups):
+            # Most writes are lost shortly before the next ones would have been stored.
+            self._warm_up += min(
+                0.8 * (backups.change_log_interval or backups.interval), TIME_LIMIT
+            )
+        self._actions: dict[str, None] = {}
+        world.listeners.append(self._note_action)
+        _start_cluster(world)
+        self._client = Client(world, PARTY)
+
+    def run(self) -> Effects:
+        world, client = self._world, self._client
+        world.run(self._warm_up)
+        # The first write after the failure is sent at once, so the outage is measured in full.
+        world.run(max(0.0, client.next_write_at - world.clock.now - 0.001))
+        world.say("failure", self._failure.description)
+        self._failure.inject(world)
+        clients = [client]
+        if CUT_OFF_CLIENT in world.network.parties:
+            clients.append(Client(world, CUT_OFF_CLIENT))
+        world.clock.call_after(OPERATOR_DELAY, self._call_operator)
+        members_back = self._await_recovery()
+        acknowledged = {key for writer in clients for key in writer.acknowledged}
+        surviving = self._surviving_keys()
+        return Effects(
+            seconds_without_writes=round(client.longest_outage, 1) if self._serves() else math.inf,
+            seconds_until_members_back=members_back,
+            lost_writes=len(acknowledged.difference(surviving or ())),
+            all_data_lost=surviving is None,
+            two_clusters=two_clusters_served(clients),
+            operator_actions=tuple(self._actions),
+        )
+
+    def _await_recovery(self) -> float:
+        """Run until nothing more will change.  Return the seconds until all members were back."""
+        world = self._world
+        back_after = last_trouble = last_progress = 0.0
+        for second in range(int(TIME_LIMIT)):
+            complete = self._is_complete()
+            if not complete:
+                back_after = second + 1.0
+            waiting = second < self._failure.seconds or not self._serves()
+            if waiting or not (complete and healthy(world)):
+                last_trouble = second
+            if waiting or complete or not _lacks_room(world):
+                last_progress = second
+            if second - last_trouble >= STABLE_FOR or second - last_progress >= NO_ROOM_FOR:
+                break
+            if second == OPERATOR_DELAY and self._surviving_keys() is None:
+                break
+            world.run(1.0)
+        return back_after if complete else math.inf
+
+    def _serves(self) -> bool:
+        return self._client.failing_since is None
+
+    def _is_complete(self) -> bool:
+        """Return whether the client's cluster has all its voters running, with good disks."""
+        _, cluster_id = self._client.served_by[-1]
+        working = [
+            member
+            for member in self._client.members()
+            if member.cluster_id == cluster_id and not member.host.disk.impaired
+        ]
+        return len(working) >= self._world.initial_settings.cluster_size
+
+    def _surviving_keys(self) -> frozenset[str] | None:
+        """Return the cluster's keys or, if none serves, those of the best copy that is left."""
+        copies = self._world.observer.copies
+        _, served = copies.served()
+        if served is not None:
+            return served
+        reachable = (copy.keys for copy in copies.durable_copies() if copy.reachable)
+        return max(reachable, key=len, default=None)
+
+    def _call_operator(self) -> None:
+        """From now on, the operator does what the status asks for."""
+        operator = self._world.operator
+        if not self._serves():
+            operator.declare_dead()
+        operator.look_after()
+        operator.restore_when_asked()
+        operator.rebuild_when_asked()
+
+    def _note_action(self, fact: Fact) -> None:
+        if not isinstance(fact, Stepped):
+            return
+        if fact.before.settings.run_mode is RunMode.REBUILD:
+            self._actions["-rebuild-record"] = None
+        if command := _COMMANDS.get(type(fact.event)):
+            self._actions[command] = None
+
+
+def _start_cluster(world: World) -> None:
+    world.start()
+    world.clock.run_while(lambda: not healthy(world), STARTS_WITHIN)
+    if not healthy(world):
+        scheduler, options = world.scheduler, world.options
+        reason = why(scheduler.model, scheduler.now) if scheduler.model else scheduler.last_exit
+        raise DoesNotStart(
+            f"the cluster does not start with -agents={options.agents} and "
+            f"-zones={options.zones}: {reason}"
+        )
+
+
+def _lacks_room(world: World) -> bool:
+    """Return whether the scheduler waits for an agent, and no operator can make room."""
+    waits = world.operator.waits()
+    return Code.WAITING_FOR_ROOM in waits and Code.DATA_TAKES_ROOM not in waits

@@ -1,0 +1,101 @@
+"""Runs each failure with several seeds, and keeps the worst of each figure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import evolve, frozen
+
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.survival.advice import Advice, find_advice, severity
+from etcdmesos.simulation.survival.experiment import Effects, measure
+from etcdmesos.simulation.survival.failures import FAILURES
+from etcdmesos.simulation.workers import parallel_map
+
+AGENTS, ZONES, SEEDS = 6, 3, 3
+"""The defaults."""
+MAXIMUM = 100
+"""The limit for each of them."""
+_NEVER = 1e9
+
+
+@frozen(kw_only=True)
+class Row(Effects):
+    """The worst effects of one failure."""
+
+    description: str
+    worst_seed: int
+    advice: Advice | None
+    """None if the result is good, or if no known change improves it."""
+
+
+def survival_report(
+    config: SchedulerConfig,
+    *,
+    agents: int = AGENTS,
+    zones: int = ZONES,
+    failures: Sequence[str] = tuple(FAILURES),
+    seeds: int = SEEDS,
+    advise: bool = True,
+    jobs: int = 1,
+) -> dict[str, Row]:
+    """Simulate a cluster with `config`, and return a row for each failure by its name.
+
+    This opens no file and no connection.  Raises BadUsage, such as DoesNotStart.
+    """
+    _check_count("seeds", seeds)
+    _check_count("jobs", jobs)
+    if isinstance(failures, str) or not set(failures) <= set(FAILURES):
+        raise BadUsage(f"failures must be a list of names from: {', '.join(FAILURES)}")
+    worlds = [evolve(world_for(config, agents, zones), seed=seed) for seed in range(seeds)]
+    with parallel_map(jobs) as run_all:
+        # With several jobs, `run_all` returns at once, so all runs are queued first.
+        queued = {name: run_all(measure, worlds, [name] * seeds) for name in failures}
+        results, advice = {}, {}
+        for name, pending in queued.items():
+            results[name] = runs = list(pending)
+            if advise:
+                seed = _worst_seed(runs)
+                advice[name] = run_all(find_advice, [worlds[seed]], [name], [runs[seed]])
+        return {
+            name: _row(name, runs, next(advice[name]) if advise else None)
+            for name, runs in results.items()
+        }
+
+
+def world_for(config: SchedulerConfig, agents: int, zones: int) -> Options:
+    """Return the report's world, in which only its own clients write.  Raises BadUsage."""
+    _check_count("agents", agents)
+    _check_count("zones", zones)
+    return Options(
+        config=config, agents=agents, zones=zones, keeps_sandboxes=True, write_pause=_NEVER
+    )
+
+
+def _check_count(name: str, count: int) -> None:
+    if not 1 <= count <= MAXIMUM:
+        raise BadUsage(f"-{name}={count}: must be 1 to {MAXIMUM}")
+
+
+def _worst_seed(runs: Sequence[Effects]) -> int:
+    return max(
+        range(len(runs)),
+        key=lambda seed: (severity(runs[seed]), runs[seed].seconds_until_members_back),
+    )
+
+
+def _row(failure: str, runs: Sequence[Effects], advice: Advice | None) -> Row:
+    actions = (action for run in runs for action in run.operator_actions)
+    return Row(
+        description=FAILURES[failure].description,
+        seconds_without_writes=max(run.seconds_without_writes for run in runs),
+        seconds_until_members_back=max(run.seconds_until_members_back for run in runs),
+        lost_writes=max(run.lost_writes for run in runs),
+        all_data_lost=any(run.all_data_lost for run in runs),
+        two_clusters=any(run.two_clusters for run in runs),
+        operator_actions=tuple(dict.fromkeys(actions)),
+        worst_seed=_worst_seed(runs),
+        advice=advice,
+    )

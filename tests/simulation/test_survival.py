@@ -1,0 +1,150 @@
+"""The report on what a configuration survives agrees with the guarantees and with real clusters."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation.survival import DoesNotStart, survival_report
+from tests.pages import blocks
+
+BACKUPS = {"backup_url": "s3://backups/etcd"}
+ZOOKEEPER = {"zk_framework_persist": "zk://zk1:2181/etcd"}
+# Fewer probes make a long run cheaper.
+CALM = {"probe_interval_seconds": 5.0}
+
+
+def row(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings):
+    config = SchedulerConfig(master="zk://zk1:2181/mesos", **settings)
+    world = {"agents": agents, "zones": zones, "seeds": seeds}
+    return survival_report(config, failures=[failure], advise=advise, **world)[failure]
+
+
+@pytest.mark.parametrize(
+    ("failure", "seconds_back"),
+    [
+        ("member", (0.5, 10)),
+        ("leader-machine", (60, 80)),
+        ("slow-member", (10, 400)),
+        ("schedulers", (0, 0)),
+        ("zookeeper", (0, 0)),
+    ],
+)
+def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_back):
+    result = row(failure, **ZOOKEEPER)
+    assert result.seconds_without_writes < 10
+    assert seconds_back[0] <= result.seconds_until_members_back <= seconds_back[1]
+    assert not (result.lost_writes or result.two_clusters or result.operator_actions)
+    assert result.advice is None
+
+
+def test_the_simulated_times_are_within_a_quarter_of_those_on_apache_mesos():
+    """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
+    machine, majority = row("machine"), row("majority")
+    assert machine.seconds_without_writes == 0
+    assert machine.seconds_until_members_back == pytest.approx(64, rel=0.25)
+    assert majority.seconds_without_writes == pytest.approx(322, rel=0.25)
+    assert majority.seconds_until_members_back == pytest.approx(349, rel=0.25)
+    assert not majority.operator_actions
+    assert majority.advice.flags == "-reseed-timeout=30s"
+    assert majority.advice.effects.seconds_without_writes == pytest.approx(117, rel=0.25)
+
+
+def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
+    result = row("majority", auto_reseed=False, reseed_timeout=30, **CALM)
+    assert "reseed" in result.operator_actions
+    assert 600 < result.seconds_without_writes < 700
+    assert result.advice.flags == "-auto-reseed=true"
+
+
+def test_a_partition_splits_the_cluster_only_if_it_reseeds_after_a_timeout():
+    result = row("partition", **CALM)
+    assert result.two_clusters
+    assert result.lost_writes > 400
+    assert result.advice.flags == "-reseed-policy=proven"
+    for safe in result.advice.effects, row("partition", auto_reseed=False, **CALM):
+        assert not (safe.two_clusters or safe.lost_writes or safe.operator_actions)
+        assert safe.seconds_without_writes == pytest.approx(420, abs=20)
+
+
+def test_without_backups_lost_data_is_gone():
+    result = row("all-data", **CALM)
+    assert result.all_data_lost
+    assert result.seconds_without_writes == math.inf
+    assert result.advice.flags == "-backup-url=URL"
+    assert result.advice.effects.operator_actions == ("restore",)
+    assert result.advice.effects.lost_writes <= 10
+
+
+def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
+    result = row(
+        "all-data", **BACKUPS, restore_policy="auto", change_log_interval=0, backup_interval=300
+    )
+    assert 200 < result.lost_writes <= 300
+    assert not (result.all_data_lost or result.operator_actions)
+    assert result.advice.flags == "-change-log-interval=10s"
+
+
+@pytest.mark.parametrize(
+    ("world", "advice"),
+    [
+        ({"zones": 1}, "-zones=3"),
+        ({"constraints": ("@zone:LIKE:eu-1",), "agents": 9}, "-constraints=@zone:GROUP_BY:3"),
+    ],
+)
+def test_members_in_one_zone_are_lost_with_it(world, advice):
+    result = row("zone", **world, **CALM)
+    assert result.all_data_lost
+    assert result.advice.flags == advice
+    assert result.advice.effects.seconds_without_writes < 10
+
+
+def test_a_zone_is_judged_while_it_is_still_lost():
+    result = row("zone", constraints=("rack:UNIQUE",))
+    assert result.seconds_without_writes < 10
+    assert result.seconds_until_members_back == math.inf
+    assert result.advice.flags == "-agents=6 -zones=4"
+
+
+def test_a_record_in_memory_does_not_survive_a_power_cut():
+    result = row("power-cut")
+    assert result.operator_actions == ("-rebuild-record",)
+    assert result.advice.flags == "-zk-framework-persist=URL"
+    assert 420 < result.advice.effects.seconds_without_writes < 480
+    assert result.advice.effects.lost_writes == 0
+
+
+def test_clients_do_not_notice_a_lost_record():
+    result = row("record", **ZOOKEEPER)
+    assert (result.seconds_without_writes, result.lost_writes) == (0, 0)
+    assert result.operator_actions == ("-rebuild-record",)
+
+
+def test_mesos_kills_the_cluster_after_a_short_failover_timeout():
+    result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER)
+    assert result.seconds_without_writes == math.inf
+    assert result.advice.flags == "-failover-timeout-seconds=7d"
+
+
+def test_a_longer_election_timeout_means_a_longer_outage():
+    assert row("leader-machine", etcd_option=("election-timeout=8000",)).seconds_without_writes > 7
+
+
+def test_a_cluster_that_does_not_fit_is_an_error():
+    with pytest.raises(DoesNotStart, match=r"-agents=2 .* 2 of 3 members"):
+        row("member", agents=2)
+
+
+def test_the_examples_in_the_manual_pass():
+    scope = {"__name__": "survival"}
+    exec("\n".join(blocks("library/survival.md")), scope)  # noqa: S102 - our own manual
+    scope["test_five_members_survive_the_loss_of_a_zone"]()
+    scope["test_a_lost_machine_is_replaced"]()
+
+
+def test_an_unknown_failure_is_an_error():
+    with pytest.raises(BadUsage, match="names from: member, machine"):
+        row("flood")
