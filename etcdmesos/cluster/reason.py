@@ -247,6 +247,9 @@ class Code(enum.Enum):
         "{members} are running but have not connected to each other: open the ports that each "
         "agent offers to the other agents"
     )
+    CHECKING_ATTEMPT = (
+        "checking whether the members that an earlier scheduler launched have run and left data"
+    )
     ATTEMPT_GIVEN_UP = "abandoning this attempt to start the cluster"
     WAITING_FOR_END = "waiting for {members} to stop"
     ALL_MEMBERS_DIED = "all members died, and none was seen serving"

@@ -6,6 +6,7 @@ import pytest
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.status.why import why
 from tests.cluster.stage import Stage
 
 
@@ -95,7 +96,12 @@ def after_inherited_launch() -> Stage:
 
 def test_a_bootstrap_is_kept_if_the_last_sandbox_to_be_listed_has_data():
     stage = after_inherited_launch()
-    stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10\nsandbox etcd-3 data stderr")
+    stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10")
+    assert why(stage.model, stage.now) == (
+        "checking whether the members that an earlier scheduler launched have run and left data; "
+        "all members died, and none was seen serving"
+    )
+    stage.play("sandbox etcd-3 data stderr")
     stage.play("tick 3\noffers a b c d e f")
     assert actions(stage) == ["launch etcd-1-2", "launch etcd-2-2", "launch etcd-3-2"]
 

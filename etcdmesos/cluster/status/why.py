@@ -121,7 +121,9 @@ def _bootstrapping_reasons(model: Model, now: float) -> Iterator[Reason]:
         still_running = tuple(m.name for m in members if not model.has_exited(m))
         yield Reason(Code.WAITING_FOR_END, members=still_running)
     elif (reason := reason_to_abandon_bootstrap(model, now)) is not None:
-        yield Reason(Code.ATTEMPT_GIVEN_UP)
+        # `plan_bootstrap` first asks Mesos about an inherited attempt, and may then keep it.
+        inherited = model.start_attempt_inherited
+        yield Reason(Code.CHECKING_ATTEMPT if inherited else Code.ATTEMPT_GIVEN_UP)
         yield reason
     else:
         yield Reason(Code.WAITING_FOR_MEMBERS)
