@@ -240,9 +240,16 @@ def test_a_front_that_follows_sends_nothing_to_a_learner(
             assert etcdctl(version, front.listen, "get", "key")
         gateway = Gateway(etcd.members[0].client_url, PATIENCE)
         until(lambda: _promoted(gateway, learner.member_id()), "it is promoted")
-        # Two voters are a quorum of two, so the first must live until the front knows the second;
-        # what shows that it does is that the second alone answers what needs no quorum.
-        until(lambda: _answers_serializable(version, front, etcd), "the front has followed")
+        # The front needs a quorum, and so both voters, to read the new member list.  Freeze the
+        # first voter only after the front has sent a read to the second.
+        before = _reads(learner)
+        answers = partial(_answers_serializable, version, front)
+        until(lambda: answers() and _reads(learner) > before, "the front has followed")
+        etcd.members[0].signal(signal.SIGSTOP)
+        try:
+            until(answers, "the second voter answers alone")
+        finally:
+            etcd.members[0].signal(signal.SIGCONT)
 
 
 def test_a_watch_outlives_a_member_that_answers_nothing_any_more(
@@ -327,15 +334,17 @@ def _promoted(gateway: Gateway, member_id: str) -> bool:
     return True
 
 
-def _answers_serializable(version: str, front: Front, etcd: EtcdCluster) -> bool:
-    etcd.members[0].signal(signal.SIGSTOP)
-    try:
-        # A key that nobody has read yet: others the front answers from its cache.
-        return etcdctl(
-            version, front.listen, "get", f"key-{uuid.uuid4()}", "--consistency=s", seconds=2
-        )
-    finally:
-        etcd.members[0].signal(signal.SIGCONT)
+def _reads(member: EtcdProcess) -> int:
+    """Return how many reads clients have sent to `member`."""
+    metrics = ask(member.client_url, "/metrics", Deadline.of(PATIENCE)).body
+    match = re.search(rb'(?m)^grpc_server_started_total\{grpc_method="Range",.*\} (\d+)', metrics)
+    return int(match[1]) if match is not None else 0
+
+
+def _answers_serializable(version: str, front: Front) -> bool:
+    # Read a new key, because the front answers repeated reads from its cache.
+    key = f"key-{uuid.uuid4()}"
+    return etcdctl(version, front.listen, "get", key, "--consistency=s", seconds=2)
 
 
 def test_a_front_that_cannot_be_started(tmp_path: Path) -> None:
