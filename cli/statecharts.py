@@ -8,7 +8,16 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from etcdmesos.cli.pages import charts, codes, commands, http_api, invariants, metrics, programs
+from etcdmesos.cli.pages import (
+    charts,
+    codes,
+    commands,
+    http_api,
+    invariants,
+    metrics,
+    programs,
+    simulation,
+)
 from etcdmesos.errors import EtcdMesosError
 
 FOLDER = Path("statecharts")
@@ -38,6 +47,7 @@ def _generate() -> dict[Path, str]:
         REFERENCE / "http-api.md": http_api.page(REFERENCE / "http-api.md"),
         REFERENCE / "metrics.md": metrics.page(),
         Path("docs/internals/invariants.md"): invariants.page(),
+        Path("docs/library/simulation-reference.md"): simulation.page(),
         Path("cli/flag_names.py"): programs.flag_names(),
     }
 

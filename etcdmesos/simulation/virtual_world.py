@@ -161,15 +161,16 @@ PICKS = 1 << 16
 
 @frozen(kw_only=True)
 class Course:
-    """Which faults happen, and when.  Times are in seconds."""
+    """The random faults that a run injects, and their timing.  Times are in seconds."""
 
     faults: Mapping[str, float] = field(factory=dict)
-    """Names of the faults that exist, and how likely each is relative to the others."""
+    """The names of the faults that `schedule.run` draws from, each with its relative weight."""
     faults_wanted: int = 8
+    """How many faults `schedule.run` tries to inject."""
     fault_pause: float = 6.0
-    """Between two faults, on average."""
+    """The average number of seconds between two drawn faults."""
     fault_seconds: float = 15.0
-    """How long a fault lasts that heals by itself, on average."""
+    """The average `seconds` of a drawn fault, which sets how long it lasts."""
 
 
 def draw(random: Random, names: Sequence[str]) -> Course:

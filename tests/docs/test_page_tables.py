@@ -1,5 +1,6 @@
 """The generated pages of the reference are complete, and do not repeat themselves."""
 
+import inspect
 import re
 from collections import Counter
 
@@ -7,11 +8,13 @@ import pytest
 
 from etcdmesos.cli import ctl
 from etcdmesos.cli.flags import default
-from etcdmesos.cli.pages import codes, commands, http_api, metrics
+from etcdmesos.cli.pages import codes, commands, http_api, metrics, simulation
 from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.simulation.faults import Fault, base, registered
+from etcdmesos.simulation.options import Options
 from tests.docs.test_links import ROOT
 from tests.docs.test_shown_commands import samples
 
@@ -71,6 +74,25 @@ def test_the_page_lists_exactly_the_metrics_and_labels_that_are_scraped():
     listed = [",".join([name, *sorted(re.findall(r"\w+", labels))]) for name, labels in rows]
     scraped = {re.sub("=[^,]*", "", name) for name in samples() if name.startswith("etcd_mesos_")}
     assert sorted(listed) == sorted(scraped)
+
+
+def test_every_built_in_fault_is_described_once(monkeypatch):
+    built_in = [n for n, fault in registered().items() if fault.__module__.startswith("etcdmesos.")]
+    monkeypatch.setattr(base, "_registered", dict(registered()))
+
+    class Custom(Fault):
+        """A user's fault is registered, but does not belong on the page."""
+
+    assert Custom in registered().values()
+    described = re.findall(r"(?m)^\| `(\w+)` \| .+\. \|$", section(simulation.page(), "Faults"))
+    assert sorted(described) == sorted(built_in)
+
+
+def test_every_option_of_the_simulation_is_listed_with_its_default():
+    rows = dict(re.findall(r"(?m)^\| `(\w+)` \| (.*)", section(simulation.page(), "Options")))
+    assert rows.keys() == inspect.signature(Options).parameters.keys()
+    assert rows["faults"].startswith("`{}` | The names of the faults")
+    assert rows["faults_wanted"].startswith("`8` | How many faults")
 
 
 def test_a_stale_operation_is_removed_and_the_rest_of_the_page_stays(tmp_path):

@@ -1,7 +1,8 @@
-"""Faults: everything that breaks in the simulated world, one small value each.
+"""The faults that can be injected into a simulated cluster.
 
-Each does only what happens to real machines, networks and services; what follows from it is the
-business of those that are hit.  None decides when it happens: see `schedule` and `swarm`.
+A fault does only what happens to real machines, networks and services.  `schedule` and `swarm`
+decide when it happens.  The first paragraph of its docstring is its row in
+docs/library/simulation-reference.md, and should state its duration unless that is `seconds`.
 """
 
 from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register themselves

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class AddressesChanged(Fault):
-    """Some or all of the members' machines reboot with new addresses, and perhaps new agent IDs."""
+    """Some or all of the members' machines lose power, and return with new addresses.  With an odd
+    `pick`, their agents also get new IDs."""
 
     group = "disasters"
 

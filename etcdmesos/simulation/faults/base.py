@@ -1,4 +1,4 @@
-"""The faults of the scheduler's world register themselves; and what some of them share."""
+"""The base class and the registry of the cluster's faults, and helpers that they share."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _registered: dict[str, type[Fault]] = {}
 
 @frozen(kw_only=True)
 class Fault(accidents.Fault):
-    """Base of all faults here.  Subclasses register themselves under their names."""
+    """The base class of the cluster's faults.  Each subclass is registered under its name."""
 
     group: ClassVar[str] = ""
     """`swarm` draws the faults of one group together, and apart from all others."""
@@ -39,22 +39,21 @@ class Fault(accidents.Fault):
 
 
 def registered() -> Mapping[str, type[Fault]]:
-    """All faults by name, in the order of their definitions."""
+    """Return all faults by name, in the order of their definitions."""
     return _registered
 
 
-# What can happen to somebody at a chosen moment, and when an order goes out.  No fault is defined
-# here.
+# Helpers for faults that wait for a command to an executor.
 
 
 HITS = ("scheduler", "executor", "etcd", "pause", "disk", "agent")
-"""Who dies; or the executor stands still, or its disk is full."""
+"""The process to kill.  "pause" freezes the executor instead, and "disk" fills its disk."""
 
 
 def at_order(
     world: World, kind: type[orders.Order], happen: Callable[[orders.Order], object]
 ) -> None:
-    """Call `happen` with the next order of that kind that goes out, before all faults end."""
+    """Call `happen` with the next executor command of this kind, unless all faults have stopped."""
 
     def act(command: Command) -> bool:
         if world.healed:
@@ -69,8 +68,11 @@ def at_order(
 
 
 def hit(world: World, what: str, task_id: str, seconds: float) -> None:
-    """Let it happen to the executor of this task, or to the scheduler, unless all faults have ended
-    by now; what ends by itself does so after `seconds`.  Where no etcd runs, the agent dies."""
+    """Cause the failure `what`, from HITS, in the scheduler or on the machine of this task.
+
+    The agent is killed instead of an etcd that is not running.  A frozen executor, a full disk and
+    a killed agent recover after `seconds`.  Nothing happens once all faults have stopped.
+    """
     if world.healed:
         return
     executor = world.executors.with_task(task_id)

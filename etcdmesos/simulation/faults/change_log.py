@@ -1,4 +1,4 @@
-"""Faults that meet the change log, and the operator who goes back to a moment."""
+"""Faults that affect the change log, and the operator's commands that use it."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def _propose(world: World, pick: int, kind: Kind) -> None:
 
 @frozen(kw_only=True)
 class HistoryCompacted(Fault):
-    """`etcdctl compact` up to the newest revision, at once or after the schedulers have been cut
-    off from all members for a while."""
+    """A client compacts etcd's history up to the newest revision.  With an odd `pick`, the
+    schedulers are first cut off from all agents, so the change log falls behind."""
 
     group = GROUP
 
@@ -59,7 +59,7 @@ class HistoryCompacted(Fault):
 
 @frozen(kw_only=True)
 class PasswordChanged(Fault):
-    """`etcdctl user passwd`, which no watch shows."""
+    """An etcd user's password changes.  A watch does not report that."""
 
     group = GROUP
 
@@ -72,7 +72,8 @@ class PasswordChanged(Fault):
 
 @frozen(kw_only=True)
 class SegmentRots(Fault):
-    """One of the newest segments is damaged, or gone.  Sometimes all members are killed then."""
+    """One of the four newest segments of the change log is damaged or deleted.  If `pick` is a
+    multiple of 3, all containers are killed too."""
 
     group = GROUP
 
@@ -90,8 +91,9 @@ class SegmentRots(Fault):
 
 @frozen(kw_only=True)
 class OperatorCloses(Fault):
-    """The operator closes the cluster for a move, and later reopens it.  Meanwhile the other site
-    fetches the end of the change log again and again."""
+    """The operator closes the cluster for a move, and reopens it after `seconds` plus two change
+    log intervals.  Meanwhile the other site repeatedly fetches the end of the change log.  This is
+    possible once in each world."""
 
     group = GROUP
 
@@ -113,8 +115,8 @@ class OperatorCloses(Fault):
 
 @frozen(kw_only=True)
 class OperatorGoesBack(Fault):
-    """The operator restores to a past time or revision, either over the running cluster or after
-    all members were killed."""
+    """The operator restores to a past time or revision.  With an odd `pick`, that replaces the
+    running cluster.  Otherwise all containers are killed 15 s earlier."""
 
     group = GROUP
 

@@ -19,7 +19,8 @@ ALARMS = ("none", "none", "none", "unnamed", "right", "wrong")
 
 @frozen(kw_only=True)
 class DataDiffers(Fault):
-    """One value changes on one member's disk, and stays wrong.  Sometimes etcd raises CORRUPT."""
+    """One value changes on one member's disk, and stays wrong.  Sometimes etcd raises the CORRUPT
+    alarm, which names that member, another member, or none."""
 
     group: ClassVar[str] = "damage"
 

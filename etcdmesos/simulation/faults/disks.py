@@ -1,4 +1,4 @@
-"""Accidents that lose no disk, so they must lose no data: full disks, and slow replays of a log."""
+"""Full disks and slow replays of etcd's log.  No disk is lost, so no data may be lost."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ CRASH_AFTER = 5.0
 
 @frozen(kw_only=True)
 class DiskFillsUp(Fault):
-    """The disk under one etcd has no free block for a while."""
+    """One member's disk is full.  Its etcd exits at the next write and cannot start.  Its agent
+    deletes the sandboxes of finished tasks once a minute."""
 
     group: ClassVar[str] = "disks"
 
@@ -37,7 +38,7 @@ class DiskFillsUp(Fault):
 
 @frozen(kw_only=True)
 class AllDisksFillUp(DiskFillsUp):
-    """The disks under all etcds have no free block for a while."""
+    """The disks of all members are full, as in `DiskFillsUp`."""
 
     def inject(self, world: World) -> None:
         for host in _hosts(world):
@@ -46,7 +47,7 @@ class AllDisksFillUp(DiskFillsUp):
 
 @frozen(kw_only=True)
 class AllDisksStayFull(DiskFillsUp):
-    """The disks under all etcds have no free block for ten minutes or more."""
+    """The disks of all members are full for 10 minutes plus `seconds`."""
 
     def inject(self, world: World) -> None:
         for host in _hosts(world):
@@ -54,13 +55,13 @@ class AllDisksStayFull(DiskFillsUp):
 
 
 def _hosts(world: World) -> list[Host]:
-    """The hosts that run an executor and have free space."""
+    """Return the machines that run an executor and have free space."""
     hosts = dict.fromkeys(one.container.host for one in world.executors.running)
     return [host for host in hosts if not world.etcd.out_of_space(host)]
 
 
 def fill(world: World, host: Host, seconds: float) -> None:
-    """Fill the disk of an agent for so long.  etcd exits at its next write, and cannot start."""
+    """Fill an agent's disk for `seconds`.  etcd exits at its next write, and cannot start."""
     freed = False
 
     def watch() -> None:
@@ -83,8 +84,8 @@ def fill(world: World, host: Host, seconds: float) -> None:
 
 @frozen(kw_only=True)
 class LogReplaysSlowly(Fault):
-    """One etcd crashes and needs a while to replay its log.  Meanwhile its peer port returns an old
-    member list."""
+    """One etcd crashes, and needs `seconds` to replay its log.  Meanwhile its peer port returns an
+    old member list."""
 
     group: ClassVar[str] = "disks"
 
@@ -97,7 +98,8 @@ class LogReplaysSlowly(Fault):
 
 @frozen(kw_only=True)
 class EtcdsCrashInTurn(LogReplaysSlowly):
-    """The etcd of the oldest executor crashes.  While it replays its log, all others crash."""
+    """The etcd of the oldest executor crashes, and needs 5 s plus `seconds` to replay its log.  All
+    other etcd processes crash 5 s after it."""
 
     def inject(self, world: World) -> None:
         first, *others = _members(world)
@@ -111,12 +113,12 @@ class EtcdsCrashInTurn(LogReplaysSlowly):
 
 
 def _members(world: World) -> list[EtcdProcess]:
-    """The etcds that serve clients, in the order in which their executors started."""
+    """Return the etcd processes that serve clients, in the order of their executors' starts."""
     return [one.etcd for one in world.executors.running if one.etcd is not None and one.etcd.ready]
 
 
 def _crash(world: World, process: EtcdProcess, seconds: float) -> None:
-    """Kill `process`; its next start replays the log for so long."""
+    """Kill `process`, and make its next start replay the log for `seconds`."""
     host = process.host.name
     world.etcd.slow_replays[host] = seconds
     world.undo_after(seconds, lambda: world.etcd.slow_replays.pop(host, None))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class EtcdKilled(Fault):
-    """SIGKILL of one etcd.  Its executor keeps running."""
+    """One etcd is killed.  Its executor keeps running."""
 
     def available(self, world: World) -> bool:
         return bool(world.etcd.processes)
@@ -27,7 +27,7 @@ class EtcdKilled(Fault):
 
 @frozen(kw_only=True)
 class AllEtcdsKilled(Fault):
-    """SIGKILL of every etcd at once."""
+    """All etcd processes are killed at once.  Their executors keep running."""
 
     def available(self, world: World) -> bool:
         return len(world.etcd.processes) > 1
@@ -39,7 +39,7 @@ class AllEtcdsKilled(Fault):
 
 @frozen(kw_only=True)
 class EtcdTerminated(Fault):
-    """Another process on the host sends SIGTERM to one etcd."""
+    """Another process on the machine sends SIGTERM to one etcd."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -50,7 +50,7 @@ class EtcdTerminated(Fault):
 
 @frozen(kw_only=True)
 class LeaderKilled(Fault):
-    """SIGKILL of a leader, as often as there is one."""
+    """The leader's etcd is killed.  Its executor keeps running."""
 
     def available(self, world: World) -> bool:
         return bool(_leaders(world))
@@ -61,7 +61,7 @@ class LeaderKilled(Fault):
 
 @frozen(kw_only=True)
 class EtcdPaused(Fault):
-    """SIGSTOP and, later, SIGCONT of one etcd."""
+    """One etcd is frozen."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -74,7 +74,7 @@ class EtcdPaused(Fault):
 
 @frozen(kw_only=True)
 class DiskSlow(Fault):
-    """fsync takes a few hundred times as long on one host."""
+    """Every fsync on one agent's machine takes 300 times as long."""
 
     def available(self, world: World) -> bool:
         return bool(_agents(world))
@@ -91,7 +91,7 @@ class DiskSlow(Fault):
 
 @frozen(kw_only=True)
 class DiskStalls(Fault):
-    """Every fsync on one host blocks for a while."""
+    """Every fsync on one agent's machine blocks.  This lasts at most 30 s."""
 
     def available(self, world: World) -> bool:
         return bool(_agents(world))
@@ -103,7 +103,7 @@ class DiskStalls(Fault):
 
 @frozen(kw_only=True)
 class SpaceAlarm(Fault):
-    """etcd raises NOSPACE.  Later the operator frees space and disarms the alarm."""
+    """etcd raises the NOSPACE alarm.  The operator disarms it after `seconds`."""
 
     def available(self, world: World) -> bool:
         return any(p.ready for p in world.etcd.processes)
@@ -135,7 +135,7 @@ def _agents(world: World) -> list[Host]:
 
 @frozen(kw_only=True)
 class ExecutorKilled(Fault):
-    """SIGKILL of one container: the executor and its etcd."""
+    """One container is killed."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -146,7 +146,7 @@ class ExecutorKilled(Fault):
 
 @frozen(kw_only=True)
 class MinorityKilled(Fault):
-    """SIGKILL of as many containers as a cluster of this size can lose."""
+    """The largest minority of the containers is killed, such as two of five."""
 
     def available(self, world: World) -> bool:
         return len(world.executors.running) > 2
@@ -159,7 +159,7 @@ class MinorityKilled(Fault):
 
 @frozen(kw_only=True)
 class AllExecutorsKilled(Fault):
-    """SIGKILL of every container."""
+    """All containers are killed at once.  `pick` must be a multiple of 4."""
 
     def available(self, world: World) -> bool:
         # Rarely: a cluster that lost everything has little left to show.
@@ -172,7 +172,7 @@ class AllExecutorsKilled(Fault):
 
 @frozen(kw_only=True)
 class ExecutorPaused(Fault):
-    """SIGSTOP and, later, SIGCONT of an executor.  Its etcd keeps running."""
+    """One executor is frozen.  Its etcd keeps running."""
 
     def available(self, world: World) -> bool:
         return any(not one.core.paused for one in world.executors.running)
@@ -186,7 +186,7 @@ class ExecutorPaused(Fault):
 
 @frozen(kw_only=True)
 class LaunchFails(Fault):
-    """The next containers on one agent fail to start, because their files cannot be fetched."""
+    """The next container on one agent fails to start, because its files cannot be fetched."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -197,7 +197,8 @@ class LaunchFails(Fault):
 
 @frozen(kw_only=True)
 class LaunchesFail(Fault):
-    """Containers fail to start on most agents, because the download address is unreachable."""
+    """On a majority of the agents, the next two containers fail to start, because their files
+    cannot be fetched."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)

@@ -27,7 +27,8 @@ DISTANCE_SECONDS = 0.15
 
 @frozen(kw_only=True)
 class DiskHangs(Fault):
-    """No fsync ends on one member's machine.  Its etcd still answers and names the leader."""
+    """No fsync finishes on one member's machine.  Its etcd still answers and names the leader, but
+    applies nothing."""
 
     group = "gray"
 
@@ -40,7 +41,8 @@ class DiskHangs(Fault):
 
 @frozen(kw_only=True)
 class DiskHangsBeforePlannedWork(DiskHangs):
-    """One disk hangs, and 25 s later the operator asks for a restart or a defragmentation."""
+    """One member's disk hangs.  After 25 s, the operator requests a member's restart or a
+    defragmentation."""
 
     def inject(self, world: World) -> None:
         def request() -> None:
@@ -74,7 +76,7 @@ class AllDisksSlow(DiskHangs):
 
 @frozen(kw_only=True)
 class MemberStarved(DiskHangs):
-    """On the machine of a leader or follower, etcd runs for only 50 of every 500 ms."""
+    """One member is short of CPU time: its etcd runs for only 50 of every 500 ms."""
 
     def inject(self, world: World) -> None:
         starve(world, chosen(_hosts(world), self.pick), _duration(self))
@@ -82,7 +84,7 @@ class MemberStarved(DiskHangs):
 
 @frozen(kw_only=True)
 class SchedulerStarved(DiskHangs):
-    """The scheduler reads the answers to its probes up to 450 ms late."""
+    """The scheduler is short of CPU time, and reads the answers to its probes up to 450 ms late."""
 
     def inject(self, world: World) -> None:
         starve(world, world.scheduler.host, _duration(self))
@@ -90,7 +92,7 @@ class SchedulerStarved(DiskHangs):
 
 @frozen(kw_only=True)
 class MemberDistant(DiskHangs):
-    """One member's machine is 150 ms away from all other machines."""
+    """Every message to or from one member's machine takes 150 ms longer."""
 
     def inject(self, world: World) -> None:
         host = chosen(_hosts(world), self.pick)

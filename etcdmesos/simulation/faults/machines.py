@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class AgentRestarted(Fault):
-    """SIGKILL of an agent's daemon, which restarts later.  Its executors keep running."""
+    """One Mesos agent is killed, and restarts after `seconds`.  Its executors keep running."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -31,7 +31,7 @@ class AgentRestarted(Fault):
 
 @frozen(kw_only=True)
 class AgentPaused(Fault):
-    """SIGSTOP and, later, SIGCONT of an agent's daemon."""
+    """One Mesos agent is frozen.  Its executors keep running."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -44,7 +44,8 @@ class AgentPaused(Fault):
 
 @frozen(kw_only=True)
 class AgentLeaves(Fault):
-    """SIGUSR1: the agent unregisters and stops its executors.  Later it returns as a new agent."""
+    """One Mesos agent gets SIGUSR1, so it unregisters and stops its executors.  It returns with a
+    new ID."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -57,7 +58,7 @@ class AgentLeaves(Fault):
 
 @frozen(kw_only=True)
 class PowerLost(Fault):
-    """A host of an agent loses power, and gets it back later."""
+    """One agent's machine loses power.  Its disk keeps the data that was synced."""
 
     def available(self, world: World) -> bool:
         return bool(_powered(world))
@@ -70,7 +71,7 @@ class PowerLost(Fault):
 
 @frozen(kw_only=True)
 class AllPowerLost(Fault):
-    """All hosts of agents lose power at once."""
+    """The machines of all agents lose power at once.  `pick` must be a multiple of 4."""
 
     def available(self, world: World) -> bool:
         return bool(_powered(world)) and self.pick % 4 == 0
@@ -89,7 +90,8 @@ class AllPowerLost(Fault):
 
 @frozen(kw_only=True)
 class HostReplaced(Fault):
-    """A host loses power.  The operator marks its agent as gone, and a new agent replaces it."""
+    """One agent's machine loses power, and the operator marks the agent as gone.  The machine
+    returns as a new agent."""
 
     def available(self, world: World) -> bool:
         return len(_powered(world)) > 1
@@ -111,17 +113,18 @@ def _powered(world: World) -> list[str]:
     return [name for name in world.mesos.agents if world.hosts[name].up]
 
 
-# Faults that end everything at once, and leave the disks; and those of the disks meanwhile.
+# Faults that stop all members at once, and the loss of a disk.
 
 
 NEVER = 3600.0
-"""Seconds: what ends so late ends when all is healed."""
+"""Seconds.  A fault of this length usually lasts until all faults stop."""
 
 
 @frozen(kw_only=True)
 class PowerCut(Fault):
-    """Agents, members, the Mesos master and the scheduler lose power at once.  The agents return
-    one by one, sometimes all with new IDs.  One of them may stay off until all faults stop."""
+    """All agents' machines lose power, and the Mesos master and the scheduler are killed.  The
+    master and the agents return one by one within `seconds`, sometimes with new agent IDs.  Usually
+    one machine stays off for an hour."""
 
     group = "power"
 
@@ -142,7 +145,7 @@ class PowerCut(Fault):
 
 @frozen(kw_only=True)
 class EverybodyEnds(Fault):
-    """SIGKILL of all containers, at once or one by one; nothing else happens to their agents."""
+    """All containers are killed, at once or within 2 s.  Their agents keep running."""
 
     group = "power"
 
@@ -155,7 +158,8 @@ class EverybodyEnds(Fault):
 
 @frozen(kw_only=True)
 class DiskLost(Fault):
-    """A host loses power, unless it is already off, and returns with an empty disk."""
+    """One agent's machine loses power, and returns with an empty disk.  A machine that is already
+    off is chosen first."""
 
     group = "power"
 
@@ -178,17 +182,17 @@ def erase_data(world: World, agent: str) -> None:
         world.executors.collect(host, folder)
 
 
-# Machines that vanish without a word: no connection to them ends, and whoever waits for an answer
-# waits until it gives up.
+# Machines that vanish without closing their connections, so requests to them must time out.
 
 
 AWAY = 4.0
-"""How much longer than other faults this lasts: who notices by silence alone needs a while."""
+"""These faults last this many times `seconds`, because only a timeout reveals them."""
 
 
 @frozen(kw_only=True)
 class SchedulerVanishes(Fault):
-    """The active scheduler's machine loses power."""
+    """The scheduler's machine loses power for 4 times `seconds`.  Its connections are not closed,
+    so they must time out."""
 
     group = "vanishing"
 
@@ -208,7 +212,8 @@ class SchedulerVanishes(Fault):
 
 @frozen(kw_only=True)
 class MasterVanishes(Fault):
-    """The machine of the leading Mesos master loses its power; later another master leads."""
+    """The leading Mesos master's machine loses power, and its connections are not closed.  Another
+    master leads after 4 times `seconds`."""
 
     group = "vanishing"
 
@@ -235,8 +240,8 @@ AT_LEAST = 1.0
 
 @frozen(kw_only=True)
 class VolumeOfferedLate(Fault):
-    """A member exits.  Its volume and its agent's resources are first offered to another framework
-    in the role, which is slow to decline them."""
+    """A container with a persistent volume is killed.  Mesos offers its agent's resources to
+    another framework in the role, which declines them after `seconds`."""
 
     group = "volumes"
 
@@ -253,8 +258,8 @@ class VolumeOfferedLate(Fault):
 
 @frozen(kw_only=True)
 class VolumeDestroyed(Fault):
-    """A member exits.  Its volume is first offered to another framework in the role, which destroys
-    it."""
+    """A container with a persistent volume is killed.  Mesos offers the volume to another framework
+    in the role, which destroys it after `seconds`."""
 
     group = "volumes"
 
@@ -277,8 +282,8 @@ class VolumeDestroyed(Fault):
 
 @frozen(kw_only=True)
 class VolumeUnderAnotherId(Fault):
-    """The machine of a member is rebooted with other attributes: its agent comes back under
-    another id, with the same volume."""
+    """The machine of a member with a persistent volume loses power.  Its agent returns with a new
+    ID and the same volume."""
 
     group = "volumes"
 

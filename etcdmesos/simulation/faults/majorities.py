@@ -1,6 +1,6 @@
-"""Faults that take the quorum away, and those that hit whoever is left.
+"""Faults that cause quorum loss, or affect the surviving members.
 
-What meets a reseed while it is under way is in `reseeds`.
+Faults during a reseed are in `recoveries`.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ T = TypeVar("T")
 
 @frozen(kw_only=True)
 class MajorityKilled(Fault):
-    """SIGKILL of a majority of the containers, up to all but one: at once, or one by one; in larger
-    clusters sometimes while one of several survivors is behind."""
+    """A majority of the containers is killed, at once or within `seconds`.  At least one survives.
+    With five or more members, one survivor sometimes lacks the latest writes."""
 
     group = "quorum"
 
@@ -45,7 +45,7 @@ class MajorityKilled(Fault):
         def kill() -> None:
             for pair in away:
                 world.network.heal(*pair)
-            # Whoever leads would have it catch up.
+            # Spare a follower, because a surviving leader would let the lagging member catch up.
             followers = [one for one in running if one is not behind and not _leads(one)]
             spared = [chosen(followers, self.pick)] if followers else []
             for one in () if world.healed else running:
@@ -63,7 +63,8 @@ def _leads(executor: ExecutorHost) -> bool:
 
 @frozen(kw_only=True)
 class MajorityLosesPower(Fault):
-    """The hosts of a majority lose power, and get it back late; or come back as new agents."""
+    """The machines of a majority have a long outage without power.  If `pick` is a multiple of 3,
+    the operator marks their agents as gone, and they return with new IDs."""
 
     group = "quorum"
 
@@ -87,8 +88,8 @@ class MajorityLosesPower(Fault):
 
 @frozen(kw_only=True)
 class MajorityCutOff(Fault):
-    """A majority's hosts can reach only each other, and keep serving.  They return after Mesos has
-    declared them lost, when a reseed may have replaced them."""
+    """The machines of a majority have a long outage in which they reach only each other.  With an
+    even `pick`, clients can still write to them."""
 
     group = "quorum"
 
@@ -116,8 +117,9 @@ class MajorityCutOff(Fault):
 
 @frozen(kw_only=True)
 class TimeOutInterrupted(Fault):
-    """A majority can't be reached for nearly as long as a reseed waits, twice; in between it is
-    back for a moment, or the master fails over."""
+    """A majority is cut off for two periods.  Each lasts about 60 % of `-reseed-timeout` longer
+    than Mesos needs to notice it.  In between, the majority returns for 10 s plus `seconds`, or the
+    Mesos master fails over."""
 
     group = "quorum"
 
@@ -157,7 +159,8 @@ class TimeOutInterrupted(Fault):
 
 @frozen(kw_only=True)
 class SchedulerSeesNobody(Fault):
-    """The schedulers can reach Mesos and ZooKeeper, but no member.  The cluster is healthy."""
+    """The schedulers have a long outage in which they reach Mesos and ZooKeeper, but no member.
+    The cluster keeps its quorum."""
 
     group = "quorum"
 
@@ -179,8 +182,8 @@ class SchedulerSeesNobody(Fault):
 
 @frozen(kw_only=True)
 class SurvivorStandsStill(Fault):
-    """A majority is killed.  A survivor's etcd or executor is frozen during the recovery, and
-    resumes later."""
+    """A majority is killed.  One survivor's etcd or executor is frozen for 10 s plus 1 to 5 times
+    `seconds`."""
 
     group = "quorum"
 
@@ -201,8 +204,8 @@ class SurvivorStandsStill(Fault):
 
 @frozen(kw_only=True)
 class SurvivorsDiskFull(Fault):
-    """A majority is killed, and a survivor's disk has no room for snapshots and copies for a
-    while."""
+    """A majority is killed.  One survivor's disk has no room for snapshots or copies for 5 s plus
+    twice `seconds`."""
 
     group = "quorum"
 
@@ -222,7 +225,8 @@ class SurvivorsDiskFull(Fault):
 
 @frozen(kw_only=True)
 class SurvivorsDataDamaged(Fault):
-    """A majority is killed, and a survivor's disk returns damaged data from then on."""
+    """A majority is killed, and one survivor's data directory is permanently damaged.  With an odd
+    `pick`, that survivor's etcd is killed too."""
 
     group = "quorum"
 
@@ -240,8 +244,8 @@ class SurvivorsDataDamaged(Fault):
 
 @frozen(kw_only=True)
 class MajorityLostInPlace(Fault):
-    """A majority is killed, and then every etcd that is left: survivors are started again in place
-    without a quorum, and answer nothing."""
+    """A majority is killed, and so is the etcd of each survivor.  The survivors restart without a
+    quorum, so they answer no requests."""
 
     group = "quorum"
 
@@ -256,7 +260,7 @@ class MajorityLostInPlace(Fault):
 
 @frozen(kw_only=True)
 class MajorityWithoutEtcd(Fault):
-    """The etcds of a majority crash repeatedly for a while.  Their executors keep running."""
+    """The etcd processes of a majority are killed every 2 s.  Their executors keep running."""
 
     group = "quorum"
 
@@ -280,7 +284,7 @@ class MajorityWithoutEtcd(Fault):
 def kill_a_majority(
     world: World, pick: int, within: float, *, leave: int = 1
 ) -> list[ExecutorHost]:
-    """Kill a majority, or all but `leave`; who is left."""
+    """Kill the containers of a `majority` within `within` seconds, and return the survivors."""
     running = list(world.executors.running)
     fallen = majority(running, pick, leave)
     for number, executor in enumerate(fallen):
@@ -289,14 +293,14 @@ def kill_a_majority(
 
 
 def majority(of: list[T], pick: int, leave: int = 1) -> list[T]:
-    """More than half of them, in turn; sometimes all but `leave`, if that is more."""
+    """Return the smallest majority, or for some picks all but `leave` items if that is more."""
     least = len(of) // 2 + 1
     count = least if pick // 7 % 2 else max(least, len(of) - leave)
     return [of[(pick // 14 + number) % len(of)] for number in range(count)]
 
 
 def hosts(world: World) -> list[str]:
-    """Hosts that are up and run a member."""
+    """Return the names of the machines that run an executor."""
     found: dict[str, None] = {}
     for executor in world.executors.running:
         found[executor.container.host.name] = None
@@ -304,6 +308,6 @@ def hosts(world: World) -> list[str]:
 
 
 def long_enough(world: World, pick: int, seconds: float) -> float:
-    """Until Mesos has given an agent up, and mostly until a reseed has taken its place, too."""
+    """Return a duration that outlasts Mesos' agent timeout, and for most picks a reseed too."""
     until = 5 * world.options.ping_timeout + seconds
     return until + (world.initial_settings.reseed_timeout + 30.0 if pick // 5 % 4 else 0.0)

@@ -1,4 +1,4 @@
-"""Faults of the Mesos master, of what it says and offers, and of its maintenance schedule."""
+"""Faults of the Mesos master, its offers and status updates, and its maintenance schedule."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class MasterFailsOver(Fault):
-    """The leading master dies, another one leads soon, and agents come back to it at once."""
+    """The leading master is killed.  Another master leads within 5 s, and the agents register with
+    it at once."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -30,7 +31,8 @@ class MasterFailsOver(Fault):
 
 @frozen(kw_only=True)
 class MasterAway(Fault):
-    """No master leads for a while.  Afterwards the agents are slow to register again."""
+    """No master leads.  Afterwards each agent waits up to `pick` modulo 60 seconds before it
+    registers again."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -43,7 +45,7 @@ class MasterAway(Fault):
 
 @frozen(kw_only=True)
 class MasterPaused(Fault):
-    """SIGSTOP and, later, SIGCONT of the leading master."""
+    """The leading master is frozen."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running and not world.mesos.master.paused
@@ -55,7 +57,7 @@ class MasterPaused(Fault):
 
 @frozen(kw_only=True)
 class OffersRescinded(Fault):
-    """The master rescinds offers."""
+    """The master rescinds the offers of one agent, or all offers with an odd `pick`."""
 
     def available(self, world: World) -> bool:
         master = world.mesos.master
@@ -70,7 +72,8 @@ class OffersRescinded(Fault):
 
 @frozen(kw_only=True)
 class OffersFlicker(Fault):
-    """The master rescinds offers every second, as allocators with quotas do."""
+    """The master rescinds all offers about once a second, as allocators with quotas do.  This lasts
+    at most 20 s."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -90,7 +93,7 @@ class OffersFlicker(Fault):
 
 @frozen(kw_only=True)
 class LaunchesRefused(Fault):
-    """The master answers the next launches with TASK_ERROR: they are not authorized."""
+    """The master rejects the next 1 to 3 launches with TASK_ERROR, as not authorized."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -112,29 +115,29 @@ class UpdateRepeated(Fault):
                 world.mesos.repeat_update(agent, executor.first.id)
 
 
-# The maintenance schedule, and the moods in which Mesos tells of it.
+# The maintenance schedule, and the ways in which Mesos reports it.
 
 
 FROM_NOW_ON = Unavailability(start=0.0, end=math.inf)
 SLOWLY = 20.0
-"""People take longer than machines: long enough for a member to join elsewhere."""
+"""Maintenance lasts this many times `seconds`, so that a member can join elsewhere."""
 AGAIN = 1.0
-"""Seconds until Mesos repeats an inverse offer that it took back."""
+"""Seconds until Mesos repeats an inverse offer that it has rescinded."""
 
 
 def schedule(world: World, host: str) -> None:
-    """The operator puts `host` on the schedule."""
+    """Add `host` to the maintenance schedule."""
     world.mesos.registry.maintenance[host] = FROM_NOW_ON
 
 
 def unschedule(world: World, host: str) -> None:
-    """And takes it off again."""
+    """Remove `host` from the maintenance schedule, and rescind its inverse offer."""
     if world.mesos.registry.maintenance.pop(host, None) is not None:
         _take_back(world, host)
 
 
 def ask_to_leave(world: World, member: Member) -> None:
-    """Mesos makes an inverse offer for the agent of `member`."""
+    """Send the scheduler an inverse offer for the agent of `member`."""
     offer = InverseOffer(
         id=f"inverse-{member.hostname}", agent_id=member.agent_id, window=FROM_NOW_ON
     )
@@ -152,8 +155,8 @@ def _members(world: World) -> tuple[Member, ...]:
 
 @frozen(kw_only=True)
 class MachineScheduledSilently(Fault):
-    """A member's machine is scheduled for maintenance without an inverse offer, because Mesos has
-    deactivated the agent or the agent has restarted since."""
+    """A member's machine is on the maintenance schedule for 20 times `seconds`.  Mesos sends no
+    inverse offer, as for an agent that was deactivated or has restarted."""
 
     group = "maintenance"
 
@@ -168,8 +171,8 @@ class MachineScheduledSilently(Fault):
 
 @frozen(kw_only=True)
 class SchedulePostedAgain(Fault):
-    """The same maintenance schedule is posted again.  Mesos rescinds the inverse offers, and
-    repeats them a moment later unless the agent is deactivated."""
+    """The operator posts the same maintenance schedule again, so Mesos rescinds its inverse offers.
+    With an odd `pick`, it repeats them after 1 s."""
 
     group = "maintenance"
 

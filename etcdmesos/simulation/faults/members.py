@@ -1,4 +1,4 @@
-"""Faults of membership: what the replacement of a member meets, and what others do to the list."""
+"""Faults during the replacement of a member, and manual changes to etcd's member list."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 CHANGES = (AddLearner, PromoteLearner, RemoveMember)
 CUT_FOR = 6.0
-"""Seconds, longer than anybody waits for an answer."""
+"""Seconds, longer than the timeout of a request."""
 LOOKS_EVERY = 0.1
-"""Seconds between two looks for somebody who joins."""
+"""Seconds between two checks for a joining member."""
 HANGS = 12.0
 """Seconds, longer than an executor waits for its agent's answer."""
 
@@ -41,7 +41,7 @@ class DataDestroyed(Fault):
 
 @frozen(kw_only=True)
 class MemberAddedByHand(Fault):
-    """An operator adds a member and never starts it."""
+    """The operator adds a learner or a voter directly in etcd, and never starts it."""
 
     def available(self, world: World) -> bool:
         return bool(_ready(world))
@@ -57,7 +57,7 @@ class MemberAddedByHand(Fault):
 
 @frozen(kw_only=True)
 class MemberRemovedByHand(Fault):
-    """An operator removes a member; etcd itself refuses if that is unsafe."""
+    """The operator removes a member directly in etcd.  etcd refuses if that is unsafe."""
 
     def available(self, world: World) -> bool:
         return any(len(p.raft.state.voters) > 2 for p in _ready(world))
@@ -70,7 +70,7 @@ class MemberRemovedByHand(Fault):
 
 @frozen(kw_only=True)
 class JoinerKilled(Fault):
-    """The executor and etcd of the next new member are killed while it joins."""
+    """The container of the next new member is killed while it joins."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -86,8 +86,9 @@ class JoinerKilled(Fault):
 
 @frozen(kw_only=True)
 class JoinerLosesItsAgent(Fault):
-    """The agent of the next new member is killed during the join and restarts later, which delays
-    the executor's updates.  Sometimes the agent hangs first, so that messages to it are lost."""
+    """The agent of the next new member is down for 1 s plus `seconds` during the join, which delays
+    the executor's updates.  With an odd `pick`, it is instead frozen for 12 s plus `seconds` and
+    then restarts, so messages to it are lost."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -109,7 +110,7 @@ class JoinerLosesItsAgent(Fault):
 
 @frozen(kw_only=True)
 class JoinerStalls(Fault):
-    """The etcd of the next new member is frozen while it joins, and resumes much later."""
+    """The etcd of the next new member is frozen for 10 times `seconds` while it joins."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -126,7 +127,8 @@ class JoinerStalls(Fault):
 
 @frozen(kw_only=True)
 class AnswersLost(Fault):
-    """Many responses from etcd never reach the scheduler, so the requests' outcomes are unknown."""
+    """The network loses 10 % of the schedulers' requests to members, and 40 % of the responses.
+    The outcomes of those requests are unknown."""
 
     def available(self, world: World) -> bool:
         return world.network.fate is None
@@ -151,8 +153,8 @@ class AnswersLost(Fault):
 
 @frozen(kw_only=True)
 class CutAtChange(Fault):
-    """The scheduler's connection to etcd often breaks during a membership change.  Either the
-    request or the response is lost."""
+    """At half of this scheduler process's membership changes, its link to the member that gets
+    the request is cut for 6 s.  The request or the response is lost."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -178,7 +180,8 @@ class CutAtChange(Fault):
 
 @frozen(kw_only=True)
 class PortTaken(Fault):
-    """Another program takes the port of the next member on an agent."""
+    """Another program listens on the first free port that one agent offers, for 4 times
+    `seconds`."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -201,7 +204,10 @@ class _Stranger:
 
 
 def _ready(world: World) -> list[EtcdProcess]:
-    """None of a cluster that is still to be taken in: one that ails is refused until it is well."""
+    """Return the etcd processes that serve, or none while the record has no members.
+
+    That spares a cluster before its adoption, because the scheduler refuses an unhealthy cluster.
+    """
     record = world.books.durable
     if record is None or not record.members:
         return []
@@ -237,16 +243,17 @@ def _joins(one: ExecutorHost) -> bool:
 
 
 def votes(etcd: EtcdProcess) -> bool:
-    """Whether it runs and is a voter, as far as it knows itself."""
+    """Return whether `etcd` is running, and is a voter in its own member list."""
     return etcd.serving_peers and etcd.member_id in etcd.raft.state.voters
 
 
-# Faults that hurt by coming together: each does what single ones do, at the worst moment.
+# Faults that combine simple failures at the worst moment.
 
 
 @frozen(kw_only=True)
 class VoterDiesAtChange(Fault):
-    """Another member fails permanently just as a membership change is requested."""
+    """When the scheduler requests one of its next membership changes, another voter's container is
+    killed."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and len(world.executors.running) > 2
@@ -281,8 +288,8 @@ class VoterDiesAtChange(Fault):
 
 @frozen(kw_only=True)
 class TwoFailDifferently(Fault):
-    """One agent is cut off from the master while its etcd keeps serving.  Shortly before that
-    member times out, another member's etcd freezes."""
+    """One agent is cut off from the master until a minute after its member times out.  Its etcd
+    keeps serving.  Shortly before that timeout, another voter's etcd is frozen for 50 s."""
 
     def available(self, world: World) -> bool:
         return len(_voters(world)) > 2

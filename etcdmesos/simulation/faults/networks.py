@@ -1,4 +1,4 @@
-"""Faults of the network: between any two parties, one way or both."""
+"""Faults of the network between any two machines, in one direction or both."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class WayCut(Fault):
-    """Traffic between two parties is blocked in one direction or both."""
+    """Traffic between any two machines is blocked, in one direction or both."""
 
     def available(self, world: World) -> bool:
         return len(world.network.parties) > 1
@@ -31,7 +31,7 @@ class WayCut(Fault):
 
 @frozen(kw_only=True)
 class PartyIsolated(Fault):
-    """One party is cut off from all others."""
+    """Any one machine is cut off from all others."""
 
     def available(self, world: World) -> bool:
         return len(world.network.parties) > 1
@@ -45,7 +45,7 @@ class PartyIsolated(Fault):
 
 @frozen(kw_only=True)
 class AgentCutOff(Fault):
-    """An agent's host can reach everything except the master.  Its etcd keeps serving."""
+    """One agent's machine can reach everything except the Mesos master.  Its etcd keeps serving."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -56,8 +56,8 @@ class AgentCutOff(Fault):
 
 @frozen(kw_only=True)
 class AgentUnreachable(Fault):
-    """An agent is cut off until the master marks it unreachable.  It returns before or after its
-    member is replaced."""
+    """One agent is cut off from the Mesos master until it is marked unreachable.  It returns after
+    another `seconds` plus up to 2 minutes."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -69,7 +69,8 @@ class AgentUnreachable(Fault):
 
 @frozen(kw_only=True)
 class AgentsSplit(Fault):
-    """The agents' hosts fall into two groups that don't reach each other."""
+    """The agents' machines are split into two groups that cannot reach each other.  Each bit of
+    `pick` gives the group of one agent, so 0 splits nothing."""
 
     def available(self, world: World) -> bool:
         return len(world.mesos.agents) > 1
@@ -84,7 +85,7 @@ class AgentsSplit(Fault):
 
 @frozen(kw_only=True)
 class LinkSlow(Fault):
-    """Messages between two parties take a second longer."""
+    """Messages between any two machines take 0.1 to 2 s longer."""
 
     def available(self, world: World) -> bool:
         return len(world.network.parties) > 1
@@ -98,7 +99,8 @@ class LinkSlow(Fault):
 
 @frozen(kw_only=True)
 class MessagesLost(Fault):
-    """Some messages get lost or come late, everywhere; connections break with them."""
+    """The whole network loses 3 % of the messages, which breaks their connections, and delays 7 %
+    by up to 3 s.  Raft messages are only delayed."""
 
     def available(self, world: World) -> bool:
         return world.network.fate is None
@@ -124,7 +126,8 @@ class MessagesLost(Fault):
 
 @frozen(kw_only=True)
 class LateAfterCuts(Fault):
-    """For a while, messages that a partition blocks are delivered when it heals, as with TCP."""
+    """For 4 times `seconds`, half of the messages that another fault blocks are delivered when the
+    link heals, as with TCP."""
 
     def available(self, world: World) -> bool:
         return not world.network.late_probability
@@ -140,7 +143,7 @@ class LateAfterCuts(Fault):
 
 
 def _etcds(world: World, *parties: str) -> bool:
-    """Whether each of them is a machine that runs etcd."""
+    """Return whether all of these machines run etcd."""
     machines = {process.host.name for process in world.etcd.processes}
     return machines.issuperset(parties)
 
@@ -157,7 +160,7 @@ def _cut_from_master(world: World, pick: int, seconds: float) -> None:
 
 
 def _rejoin(world: World, *groups: tuple[str, ...]) -> None:
-    """Undo what was cut around these groups."""
+    """Heal the links between each group and all machines outside it."""
     for group in groups:
         for party in group:
             for other in world.network.parties:

@@ -1,5 +1,4 @@
-"""What operators ask of the scheduler, and do to etcd's users, while all sorts of things break; and
-what happens to members that run outside."""
+"""Operators' commands, changes to etcd's authentication, and faults of external members."""
 
 from __future__ import annotations
 
@@ -16,16 +15,17 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 SLOWLY = 4.0
-"""People take longer than machines."""
+"""The operator undoes a change after this many times `seconds`."""
 LESS = 0.9
-"""Cpus of a member, of which there is 1 otherwise."""
+"""A rollout changes a member's CPU limit between 1 and this."""
 QUICK = 5.0
-"""Seconds between two probes with which a rollout is over before a run ends."""
+"""The longest probe interval, in seconds, with which a rollout finishes before the run ends."""
 
 
 @frozen(kw_only=True)
 class ChangesPaused(Fault):
-    """`POST /pause`: whatever breaks now stays broken for a while."""
+    """The operator pauses the scheduler for 4 times `seconds`.  With an odd `pick`, the operator
+    resumes it after half of that time."""
 
     group = "operators"
 
@@ -41,7 +41,7 @@ class ChangesPaused(Fault):
 
 @frozen(kw_only=True)
 class MemberReplaced(Fault):
-    """`POST /replace` of a member, healthy or not."""
+    """The operator requests the replacement of one member, healthy or not."""
 
     group = "operators"
 
@@ -54,7 +54,7 @@ class MemberReplaced(Fault):
 
 @frozen(kw_only=True)
 class MemberRestarted(Fault):
-    """`POST /restart` of a member, healthy or not."""
+    """The operator requests the restart of one member, healthy or not."""
 
     group = "operators"
 
@@ -67,7 +67,7 @@ class MemberRestarted(Fault):
 
 @frozen(kw_only=True)
 class LeaderMoved(Fault):
-    """`POST /move-leader`."""
+    """The operator requests that another member becomes the leader."""
 
     group = "operators"
 
@@ -80,7 +80,8 @@ class LeaderMoved(Fault):
 
 @frozen(kw_only=True)
 class ClusterResized(Fault):
-    """`POST /resize` to some size, and back after a while."""
+    """The operator resizes the cluster to between 1 and 7 members, and back after 4 times
+    `seconds`."""
 
     group = "operators"
 
@@ -95,7 +96,8 @@ class ClusterResized(Fault):
 
 @frozen(kw_only=True)
 class MembersRolledOn(Fault):
-    """Schedulers start with other resources for members, and `POST /rollout` follows."""
+    """The scheduler restarts with another CPU limit for members, and the operator requests a
+    rollout.  This needs a probe interval of at most 5 s."""
 
     group = "operators"
 
@@ -111,7 +113,8 @@ class MembersRolledOn(Fault):
 
 @frozen(kw_only=True)
 class MachineScheduled(Fault):
-    """A member's machine is scheduled for maintenance, which is cancelled later."""
+    """A member's machine is scheduled for maintenance, and Mesos sends an inverse offer.  The
+    maintenance is cancelled after 4 times `seconds`."""
 
     group = "operators"
 
@@ -144,7 +147,7 @@ class AgentDrained(Fault):
 
 @frozen(kw_only=True)
 class RolloutUndone(Fault):
-    """`POST /rollout` with undo, whether or not a rollout exists."""
+    """The operator asks to undo a rollout, whether or not there is one."""
 
     group = "operators"
 
@@ -155,17 +158,17 @@ class RolloutUndone(Fault):
         world.operator.undo_rollout()
 
 
-# etcd's users, switched on and off while it serves: no fault, and easily taken for one.
+# Enabling etcd's authentication is not a failure, but the scheduler could mistake it for one.
 
 
 SWITCHED_FOR = 10.0
-"""People take longer than machines: long enough that a lost quorum would be acted on."""
+"""These faults last this many times `seconds`, so that a mistaken reseed would have begun."""
 
 
 @frozen(kw_only=True)
 class UsersSwitched(Fault):
-    """`etcdctl auth enable`, or disable if authentication is on.  If the scheduler has no
-    credentials, the operator notices later and disables authentication."""
+    """The operator enables etcd's authentication, or disables it if it is enabled.  If the
+    scheduler has no etcd user, the operator disables it after 10 times `seconds`."""
 
     group = "users"
 
@@ -182,7 +185,8 @@ class UsersSwitched(Fault):
 
 @frozen(kw_only=True)
 class NothingTold(Fault):
-    """While authentication is on, members reject even status requests without credentials."""
+    """For 10 times `seconds`, members with authentication enabled reject even status requests that
+    have no credentials."""
 
     group = "users"
 
@@ -199,13 +203,12 @@ class NothingTold(Fault):
 
 
 AWAY = 8.0
-"""Times as long as other faults last: longer than the scheduler's patience with a silent member."""
+"""The outage lasts this many times `seconds`, so that the silent member can time out."""
 
 
 @frozen(kw_only=True)
 class OutsiderAway(Fault):
-    """An external member's machine loses power, and returns when the member may have been
-    replaced."""
+    """An external member's machine loses power for 8 times `seconds`."""
 
     group = "outsiders"
 
@@ -220,7 +223,8 @@ class OutsiderAway(Fault):
 
 @frozen(kw_only=True)
 class MovedIn(Fault):
-    """`POST /move-in`, whether or not there are external members."""
+    """The operator requests `move-in`, whether or not external members remain.  This needs a world
+    with `outsiders`."""
 
     group = "outsiders"
 
@@ -234,7 +238,8 @@ class MovedIn(Fault):
 
 @frozen(kw_only=True)
 class MovedOut(Fault):
-    """`POST /move-out`, after which the operator starts an external member."""
+    """The operator requests `move-out`, and starts the new external member.  This needs a world
+    with `outsiders`."""
 
     group = "outsiders"
 

@@ -29,7 +29,8 @@ BACKUP_TAKES = 15.0
 
 @frozen(kw_only=True)
 class LongOutage(Fault):
-    """The Mesos master, or ZooKeeper, is down for minutes."""
+    """The Mesos master is down for 200 s plus `seconds`.  With an odd `pick`, ZooKeeper is down
+    instead."""
 
     group = "outages"
 
@@ -42,8 +43,9 @@ class LongOutage(Fault):
 
 @frozen(kw_only=True)
 class OutageWhileSeeding(Fault):
-    """A majority is killed, or all members if there are backups.  After the seed command, the Mesos
-    master or ZooKeeper goes down for minutes, and clients write to the seed member."""
+    """A majority is killed, or sometimes all containers if there are backups.  Just after the
+    command that starts the seed member, the Mesos master or ZooKeeper is down for 200 s plus
+    `seconds`."""
 
     group = "outages"
 
@@ -67,8 +69,8 @@ def _outage(world: World, pick: int, seconds: float) -> None:
 
 @frozen(kw_only=True)
 class StaggeredPowerCut(Fault):
-    """The members' machines lose power one after the other, while clients write.  The first one
-    returns first; the others follow soon, or when a reseed may have replaced them."""
+    """The members' machines lose power one by one while clients write.  The machine with the oldest
+    data returns first.  The others follow one by one, the last after a long outage."""
 
     group = "outages"
 
@@ -87,8 +89,8 @@ class StaggeredPowerCut(Fault):
 
 @frozen(kw_only=True)
 class SurvivorOlderThanBackup(Fault):
-    """One machine is off while clients write and a backup is taken.  Then the others lose power,
-    and the first one returns long before them."""
+    """One member's machine is off while clients write and a backup is taken.  Then the others lose
+    power, and it returns.  They stay off for long enough that `-reseed-timeout` passes."""
 
     group = "outages"
 
@@ -114,7 +116,7 @@ def _in_turn(world: World, pick: int) -> list[str]:
 
 
 def _power_cut(world: World, host: str, off: float, on: float) -> None:
-    """Both times are in seconds from now."""
+    """Power `host` off after `off` seconds, and on again `on` seconds from now."""
 
     def cut() -> None:
         if not world.healed:

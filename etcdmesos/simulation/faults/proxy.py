@@ -19,8 +19,8 @@ LONG_ENOUGH = 120.0
 
 @frozen(kw_only=True)
 class SchedulerAddressTaken(Fault):
-    """The scheduler exits, and later restarts on another port, as on Marathon.  Its address goes to
-    the scheduler of another framework, whose cluster has the same name."""
+    """The scheduler is killed, and restarts on another port, as on Marathon.  Its old address goes
+    to the scheduler of another framework, whose cluster has the same name."""
 
     group = "proxy"
 
@@ -37,7 +37,7 @@ class SchedulerAddressTaken(Fault):
 
 @frozen(kw_only=True)
 class ProxyRestarted(Fault):
-    """The proxy is killed, and its successor knows nothing about the cluster."""
+    """The proxy is killed, and restarts with no knowledge of the cluster."""
 
     group = "proxy"
 
@@ -51,8 +51,8 @@ class ProxyRestarted(Fault):
 
 @frozen(kw_only=True)
 class ProxyRestartedWithoutRecord(Fault):
-    """The record is lost or rolled back, and the proxy restarts.  The operator takes minutes to
-    start a scheduler with -rebuild-record."""
+    """The record is lost or rolled back, and the proxy restarts.  The operator waits 2 minutes plus
+    `seconds` before starting a scheduler with `-rebuild-record`."""
 
     group = "proxy"
 
@@ -69,8 +69,8 @@ class ProxyRestartedWithoutRecord(Fault):
 
 @frozen(kw_only=True)
 class AdminPortBlocked(Fault):
-    """A firewall keeps the proxy from the schedulers for minutes.  Meanwhile the operator restores
-    a backup, or a majority is killed."""
+    """The proxy cannot reach any scheduler for 2 minutes plus `seconds`.  Meanwhile the operator
+    restores a backup, or a majority is killed."""
 
     group = "proxy"
 

@@ -1,4 +1,4 @@
-"""Faults of what a scheduler remembers: a record that is lost or rolled back, and a lost flag."""
+"""Faults in which the record is lost or rolled back, or a scheduler restarts without a flag."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class RecordLost(Fault):
-    """ZooKeeper is wiped.  The operator starts a scheduler with -rebuild-record when the status
-    asks for it."""
+    """The scheduler's record is deleted from ZooKeeper.  The operator starts a scheduler with
+    `-rebuild-record` when the status asks for it."""
 
     group = "records"
 
@@ -31,8 +31,8 @@ class RecordLost(Fault):
 
 @frozen(kw_only=True)
 class RecordRolledBack(Fault):
-    """ZooKeeper is restored from its own backup, which has any earlier record.  The operator starts
-    a scheduler with -rebuild-record when the status asks for it."""
+    """ZooKeeper is restored from its own backup, which has an earlier record.  The operator starts
+    a scheduler with `-rebuild-record` when the status asks for it."""
 
     group = "records"
 
@@ -46,7 +46,7 @@ class RecordRolledBack(Fault):
 
 @frozen(kw_only=True)
 class RecordLostInPowerCut(Fault):
-    """Agents, the Mesos master and the scheduler lose power, and the record does not survive it."""
+    """`PowerCut` and `RecordLost` happen at the same time."""
 
     group = "disasters"
 
@@ -65,8 +65,8 @@ def _has_served(world: World) -> bool:
 
 @frozen(kw_only=True)
 class FlagForgotten(Fault):
-    """A scheduler with -adopt or -restore-from is killed once it has saved a record.  For a while
-    its successors lack that flag."""
+    """Once a record is saved, the schedulers restart without their `-adopt` or `-restore-from`.
+    They get the flag back after 30 s plus `seconds`."""
 
     group = "flags"
     opens = True

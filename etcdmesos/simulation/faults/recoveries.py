@@ -1,4 +1,4 @@
-"""Faults that meet reseeds, restores and backups, and the operator who asks for one."""
+"""Faults during reseeds, restores and backups, and the operator's requests for them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 A_MOMENT = 0.05
-"""Seconds in which what is let go of arrives at the master."""
+"""Seconds that a command needs to reach the master."""
 ORDERS = (orders.TakeSnapshot, orders.Hold, orders.MeasureCopy, orders.Seed, orders.Release)
 
 
@@ -28,8 +28,9 @@ ORDERS = (orders.TakeSnapshot, orders.Hold, orders.MeasureCopy, orders.Seed, ord
 
 @frozen(kw_only=True)
 class HitAtOrder(Fault):
-    """A majority is killed.  When a reseed command is sent, the receiving executor, its etcd, its
-    agent or the scheduler crashes, or the executor's disk fills up."""
+    """A majority is killed.  Just after one command of the reseed, the scheduler, the receiving
+    executor, its etcd or its agent is killed.  Alternatively the executor is frozen, or its disk is
+    full."""
 
     group = "quorum"
 
@@ -49,7 +50,8 @@ class HitAtOrder(Fault):
 
 @frozen(kw_only=True)
 class OldQuorumReturns(Fault):
-    """A majority is unreachable until a reseed command is sent."""
+    """A majority is cut off, and returns within 2 s after one command of the reseed.  Without a
+    reseed, it returns after twice the time of a long outage."""
 
     group = "quorum"
 
@@ -78,7 +80,8 @@ class OldQuorumReturns(Fault):
 
 @frozen(kw_only=True)
 class OrdersLost(Fault):
-    """Framework messages get lost, come late, or come twice, in both directions."""
+    """For 8 times `seconds`, messages between the scheduler and the executors are often lost,
+    delayed or duplicated."""
 
     group = "quorum"
 
@@ -105,8 +108,8 @@ class OrdersLost(Fault):
 
 @frozen(kw_only=True)
 class OrderOvertaken(Fault):
-    """A majority is killed.  The scheduler crashes after its first reseed command, which arrives
-    later than the commands of the next scheduler."""
+    """A majority is killed.  The scheduler is killed after its next command to an executor.  That
+    command is delayed, so the next scheduler's commands can arrive first."""
 
     group = "quorum"
 
@@ -140,7 +143,8 @@ class OrderOvertaken(Fault):
 
 @frozen(kw_only=True)
 class OperatorReseeds(Fault):
-    """The operator posts /reseed, needed or not, with or without a member's name."""
+    """The operator requests a reseed, needed or not.  With an odd `pick`, the request names the
+    member whose data to use."""
 
     group = "quorum"
 
@@ -154,18 +158,18 @@ class OperatorReseeds(Fault):
         world.operator.reseed(named)
 
 
-# Faults that take all members away, and those that meet a restore while it is under way.
+# Restores
 
 
 _WAYS = ("refusing", "stalled", "cutting")
-"""What a target that is only read may do."""
+"""The failures of a backup target that affect reads."""
 _AFTER = 4.0
-"""Seconds at most between what is asked for and what happens then."""
+"""The longest delay, in seconds, between a command and the failure that follows it."""
 
 
 @frozen(kw_only=True)
 class EverybodyKilled(Fault):
-    """SIGKILL of all containers, at once or one by one: faster than they are replaced."""
+    """All containers are killed, as in `EverybodyEnds`, but only in a world with backups."""
 
     group = "restores"
 
@@ -178,9 +182,9 @@ class EverybodyKilled(Fault):
 
 @frozen(kw_only=True)
 class HitDuringRestore(Fault):
-    """All members are killed.  While the backup is verified, served, fetched or restored, the
-    scheduler, the restoring executor, its etcd or its agent crashes.  Alternatively the executor
-    freezes, or its disk fills up."""
+    """All containers are killed.  At one step of the restore, the scheduler, the restoring
+    executor, its etcd or its agent is killed.  Alternatively the executor is frozen, or its disk is
+    full."""
 
     group = "restores"
 
@@ -200,9 +204,9 @@ class HitDuringRestore(Fault):
 
 @frozen(kw_only=True)
 class TargetFailsRestore(Fault):
-    """All members are killed.  While the backup is verified, served, fetched or restored, the
-    target rejects requests, stalls, drops connections or is unreachable.  Alternatively the agents
-    cannot reach the schedulers."""
+    """All containers are killed.  At one step of the restore, the backup target rejects requests,
+    stalls, drops connections or is unreachable.  Alternatively the agents cannot reach the
+    schedulers.  This lasts twice `seconds`."""
 
     group = "restores"
 
@@ -242,8 +246,7 @@ class TargetFailsRestore(Fault):
 
 @frozen(kw_only=True)
 class BackupRots(Fault):
-    """The newest one or two backups are damaged or deleted.  A backup in progress is affected
-    too."""
+    """The snapshots of the newest one or two intact backups are damaged or deleted."""
 
     group = "restores"
 
@@ -260,7 +263,8 @@ class BackupRots(Fault):
 
 @frozen(kw_only=True)
 class OperatorRestores(Fault):
-    """The operator posts /restore, needed or not, for the newest backup or any intact one."""
+    """The operator requests a restore of the newest backup, needed or not.  With an odd `pick`, the
+    request names any intact backup."""
 
     group = "restores"
 
@@ -277,9 +281,8 @@ class OperatorRestores(Fault):
 
 @frozen(kw_only=True)
 class OperatorSetsBack(Fault):
-    """The operator restores a backup over the running cluster.  When a command is sent, the
-    scheduler, the receiving executor, its etcd or its agent may crash.  Alternatively the executor
-    freezes, or its disk fills up."""
+    """The operator restores a backup over the running cluster.  For most values of `pick`, one step
+    of the restore is disturbed as in `HitDuringRestore`."""
 
     group = "set_backs"
 
@@ -303,15 +306,18 @@ _WHILE_SET_BACK = (None, orders.Hold, orders.FetchBackup, orders.Seed)
 
 
 def kill_everybody(world: World, within: float) -> None:
-    """Kill all containers of now within so many seconds."""
+    """Kill all running containers, one by one, within `within` seconds."""
     running = list(world.executors.running)
     for number, executor in enumerate(running):
         world.clock.call_after(within * number / len(running), executor.kill)
 
 
 def at_stage(world: World, number: int, happen: Callable[[str], object]) -> None:
-    """Call `happen` when a backup is next read back (0), lent (1), to be fetched (2) or to be
-    restored (3), before all faults end, with the task that is to do it, or ""."""
+    """Call `happen` when a backup is next verified (0), published (1), fetched (2) or restored (3).
+
+    It gets the ID of the task that does this, or "" for the scheduler.  It is not called once all
+    faults have stopped.
+    """
 
     def act(command: Command) -> bool:
         if world.healed:
@@ -333,7 +339,7 @@ def at_stage(world: World, number: int, happen: Callable[[str], object]) -> None
 _STAGES: tuple[type, ...] = (CheckBackup, PublishSnapshot, orders.FetchBackup, orders.Seed)
 
 
-# Faults that meet backups: a target that misbehaves, and whoever dies while one is under way.
+# Backups
 
 
 _HITS = tuple(what for what in HITS if what != "disk")
@@ -342,8 +348,8 @@ _HITS = tuple(what for what in HITS if what != "disk")
 
 @frozen(kw_only=True)
 class TargetMisbehaves(Fault):
-    """The backup target rejects requests, stalls, fills up, drops connections, truncates uploads or
-    loses its responses."""
+    """For 4 times `seconds`, the backup target rejects requests, stalls, is full, drops
+    connections, truncates uploads or loses its responses."""
 
     group = "backups"
 
@@ -363,7 +369,8 @@ class TargetMisbehaves(Fault):
 
 @frozen(kw_only=True)
 class TargetOutOfReach(Fault):
-    """The backup target is unreachable from the schedulers, from the agents, or from both."""
+    """For 4 times `seconds`, the backup target is unreachable from the schedulers, from the agents,
+    or from both."""
 
     group = "backups"
 
@@ -387,8 +394,8 @@ class TargetOutOfReach(Fault):
 
 @frozen(kw_only=True)
 class HitDuringBackup(Fault):
-    """While the next backup is uploaded or verified, the scheduler, the executor, its etcd or its
-    agent crashes, or the executor freezes."""
+    """The operator requests a backup.  While it is uploaded or verified, the scheduler, the
+    executor, its etcd or its agent is killed, or the executor is frozen."""
 
     group = "backups"
 
@@ -419,7 +426,7 @@ class HitDuringBackup(Fault):
 
 @frozen(kw_only=True)
 class OperatorBacksUp(Fault):
-    """The operator posts /backup."""
+    """The operator requests a backup."""
 
     group = "backups"
 

@@ -1,4 +1,4 @@
-"""In these faults, data that the scheduler has written off turns up again."""
+"""Faults in which data returns after the scheduler has declared it lost."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ BOOT_SECONDS = 5.0
 
 @frozen(kw_only=True)
 class DisksMountedLate(Fault):
-    """After a power cut, the agents of all members, or of all but one, start without their data.
-    The disks are mounted one by one, with or without a restart of the agent."""
+    """The machines of all members, or of all but one, reboot without their data disks.  After a
+    long outage, the disks are mounted `seconds` apart, sometimes with a restart of the agent."""
 
     group = "disasters"
 
@@ -36,8 +36,8 @@ class DisksMountedLate(Fault):
 
 @frozen(kw_only=True)
 class DeclaredDeadReturn(Fault):
-    """The machines of all members, or of all but one, lose power.  The operator declares those
-    members dead, and then the machines return one by one."""
+    """The machines of all members, or of all but one, lose power.  Once Mesos has noticed, the
+    operator declares those members dead.  Then the machines return, `seconds` apart."""
 
     group = "disasters"
 

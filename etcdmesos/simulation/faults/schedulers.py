@@ -31,7 +31,7 @@ ZOOKEEPER, _ = ZOOKEEPER_ADDRESS
 
 @frozen(kw_only=True)
 class SchedulerKilled(Fault):
-    """SIGKILL; its supervisor starts another one."""
+    """The scheduler is killed.  Its supervisor restarts it."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -42,8 +42,7 @@ class SchedulerKilled(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashes(Fault):
-    """The scheduler crashes before the n-th command from now, not counting probes: after a save, or
-    between two commands."""
+    """The scheduler crashes just before one of its next seven commands, not counting probes."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -63,7 +62,7 @@ class SchedulerCrashes(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtLaunch(Fault):
-    """The scheduler crashes just before or while it launches the initial members."""
+    """The scheduler crashes just before or after one of its next launches."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -83,7 +82,7 @@ class SchedulerCrashesAtLaunch(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtChange(Fault):
-    """The scheduler crashes just before or after the n-th membership change from now."""
+    """The scheduler crashes just before or after one of its next three membership changes."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -105,7 +104,7 @@ class SchedulerCrashesAtChange(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtSave(Fault):
-    """The scheduler crashes just before or during the n-th save from now."""
+    """The scheduler crashes just before or during one of its next four saves of the record."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -117,7 +116,7 @@ class SchedulerCrashesAtSave(Fault):
 
 @frozen(kw_only=True)
 class SchedulerStopped(Fault):
-    """SIGTERM; its supervisor starts another one."""
+    """The scheduler gets SIGTERM, and exits.  Its supervisor restarts it."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and not world.scheduler.paused
@@ -128,7 +127,7 @@ class SchedulerStopped(Fault):
 
 @frozen(kw_only=True)
 class SchedulerPaused(Fault):
-    """SIGSTOP and, later, SIGCONT.  The process sees time jump, and gets all queued events at
+    """The scheduler is frozen.  When it resumes, it sees time jump, and gets all queued events at
     once."""
 
     def available(self, world: World) -> bool:
@@ -142,7 +141,7 @@ class SchedulerPaused(Fault):
 
 @frozen(kw_only=True)
 class SchedulerStoodStill(Fault):
-    """The scheduler is frozen for minutes, and resumes long after a standby has taken over."""
+    """The scheduler is frozen for a minute plus `seconds`, so a standby can take over."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and not world.scheduler.paused
@@ -155,7 +154,8 @@ class SchedulerStoodStill(Fault):
 
 @frozen(kw_only=True)
 class SchedulerReplaced(Fault):
-    """The scheduler is frozen, and resumes after a scheduler on another machine has taken over."""
+    """The scheduler is frozen, and a scheduler on another machine takes over at once.  The old
+    scheduler resumes after `seconds`."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and all(one.host.up for one in world.schedulers)
@@ -175,8 +175,7 @@ class SchedulerReplaced(Fault):
 
 @frozen(kw_only=True)
 class SessionExpires(Fault):
-    """ZooKeeper expires the session earlier than the scheduler expects, because their clocks
-    differ."""
+    """ZooKeeper expires the scheduler's session early, as when their clocks differ."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -209,7 +208,7 @@ class SchedulerCutFromMaster(Fault):
 
 @frozen(kw_only=True)
 class StandbyKilled(Fault):
-    """SIGKILL of a standby.  Its supervisor restarts it."""
+    """The standby scheduler is killed.  Its supervisor restarts it."""
 
     def available(self, world: World) -> bool:
         return any(one.running for one in world.schedulers if one is not world.scheduler)
@@ -222,8 +221,8 @@ class StandbyKilled(Fault):
 
 @frozen(kw_only=True)
 class TakeoverContested(Fault):
-    """The scheduler crashes.  Its successor freezes while it claims its epoch, and that write is
-    lost.  It resumes after a third scheduler has taken over."""
+    """The scheduler is killed.  Its successor is frozen for 2 s plus `seconds` during the save with
+    which it takes over, and loses its session.  Meanwhile a third scheduler can take over."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and all(one.host.up for one in world.schedulers)
@@ -262,7 +261,7 @@ def _cut(world: World, party: str, one_way: bool, seconds: float) -> None:
 
 @frozen(kw_only=True)
 class StoreAway(Fault):
-    """No ZooKeeper server responds for a while.  The sessions survive."""
+    """No ZooKeeper server responds.  The sessions survive."""
 
     def available(self, world: World) -> bool:
         return world.zookeeper.available
@@ -274,7 +273,8 @@ class StoreAway(Fault):
 
 @frozen(kw_only=True)
 class SavesUnknown(Fault):
-    """Connections break at many writes; some of those writes are carried out, some are not."""
+    """Connections to ZooKeeper often break during a write.  The scheduler cannot tell whether the
+    write was applied."""
 
     def available(self, world: World) -> bool:
         return world.zookeeper.fate is None
@@ -294,7 +294,7 @@ class SavesUnknown(Fault):
 
 @frozen(kw_only=True)
 class StoreSlow(Fault):
-    """Every request takes seconds."""
+    """ZooKeeper delays every request by 0.5 to 7.5 s."""
 
     def available(self, world: World) -> bool:
         return world.zookeeper.stall == 0.0

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class BareMountPoint(Fault):
-    """The backup target is not mounted for minutes.  Half of the time the schedulers restart too,
-    as after a boot."""
+    """The backup target is not mounted for 200 s plus `seconds`, so it lists nothing and rejects
+    writes.  With an odd `pick`, the schedulers restart too, as after a reboot."""
 
     group = "disasters"
 
