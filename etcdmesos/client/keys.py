@@ -36,7 +36,7 @@ OnProgress = Callable[[int, int], None]
 
 @frozen(kw_only=True, slots=False)
 class KeysConfig(RepositoryConfig):
-    """How to read backups and how to reach etcd.  The fields are etcd-mesos-ctl's flags."""
+    """How to read backups and how to reach etcd.  Most fields are etcd-mesos-ctl's flags."""
 
     etcd_credentials_file: str = ""
     ca_cert_file: str = ""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from urllib.parse import unquote
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.backups.target import Target
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, SNAPSHOT_SUFFIX, origin_of
 from etcdmesos.backups.plan import Request
 from etcdmesos.backups.source import LATEST
@@ -13,6 +14,7 @@ from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoAnswer, NoBackup
 from etcdmesos.client.status import Document
 from etcdmesos.config.target import TargetConfig
+from etcdmesos.errors import BadUsage
 
 NO_TARGET = "this scheduler takes no backups: start it with -backup-url"
 
@@ -26,6 +28,13 @@ class RepositoryConfig(TargetConfig):
     seconds: float = 3600.0
     """The timeout for reading a backup."""
     work_dir: str = ""
+    backup_target: Target | None = field(default=None, repr=False)  # it may hold credentials
+    """A custom target with this cluster's backups.  It replaces the target at the backup URL."""
+
+    def __attrs_post_init__(self) -> None:
+        # These mistakes are likely, because Scheduler takes a URL or a function.
+        if isinstance(self.backup_target, str) or callable(self.backup_target):
+            raise BadUsage("backup_target: must be a Target object, and not a URL or a function")
 
 
 @frozen
@@ -51,6 +60,14 @@ def with_target(connection: Connection, config: RepositoryConfig) -> RepositoryC
         raise NoAnswer(f"{error}; {advice}") from None
     if backups["target"] is None:
         raise NoBackup(NO_TARGET)
+    has_url = "://" in backups["target"]
+    if not has_url and config.backup_target is None:
+        cluster = status["cluster_name"]
+        raise BadUsage(
+            f"cannot read the scheduler's custom backup target: copy its files to /DIR/{cluster} "
+            f"and set -backup-url=file:///DIR -cluster-name={cluster}, or restore keys from Python "
+            "with KeysConfig(backup_target=...)"
+        )
     config = _with_s3_defaults(config, backups)
     return evolve(config, backup_url=backups["target"], cluster_name=status["cluster_name"])
 
@@ -66,6 +83,7 @@ def with_folder(connection: Connection, config: RepositoryConfig, url: str) -> R
     return evolve(
         config,
         backup_url=target,
+        backup_target=None,
         cluster_name=unquote(cluster),
         backup_credentials_file=config.restore_credentials_file or config.backup_credentials_file,
         backup_s3_endpoint=config.restore_s3_endpoint or config.backup_s3_endpoint,

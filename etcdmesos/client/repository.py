@@ -88,11 +88,14 @@ class Folder:
 
 
 def open_repository(config: RepositoryConfig) -> BackupRepository:
-    """Open the backups at the config's `backup_url`.  Raises BadUsage."""
-    access = target_access(config)
-    assert access is not None
-    cluster, keys = config.cluster_name, private_keys(config)
-    return BackupRepository(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
+    """Open the backups at the config's `backup_target` or `backup_url`.  Raises BadUsage."""
+    keys = private_keys(config)
+    target = config.backup_target
+    if target is None:
+        access = target_access(config)
+        assert access is not None
+        target = opener(access, config.cluster_name)()
+    return BackupRepository(target, config.cluster_name, time.time, keys)  # noqa: TID251
 
 
 def open_folder(connection: Connection, location: Location, at: Moment | None) -> Folder:

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.key_restore import plan_key_restore
 from etcdmesos.client.keys import KeysConfig
@@ -80,6 +81,12 @@ def test_an_empty_selection_never_means_all_keys(site, client):
         with pytest.raises(BadUsage), plan_key_restore(client, **selection):
             pass
     assert site.contents() == DAMAGED
+
+
+@pytest.mark.parametrize("mistake", ["file:///backups", DirectoryTarget])
+def test_a_custom_target_must_be_an_object(mistake):
+    with pytest.raises(BadUsage, match="must be a Target object"):
+        KeysConfig(backup_target=mistake)
 
 
 def test_a_write_during_the_confirmation_is_kept(site, client):

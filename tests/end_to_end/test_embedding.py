@@ -6,6 +6,9 @@ from pathlib import Path
 from attrs import evolve
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.key_restore import plan_key_restore
+from etcdmesos.client.keys import KeysConfig
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from examples.sqlite_store import SqliteStore
 from tests.end_to_end import schedulers
@@ -72,6 +75,33 @@ def cluster_of(mesos, scheduler):
     return cluster
 
 
+def check_access_to_custom_target(cluster, folder):
+    """Take a backup, restore the key `owner` from Python, and follow the advice of ctl."""
+    name = cluster.back_up()
+    assert name in cluster.ctl("backup", "list")
+    cluster.etcdctl("del", "owner")
+    client = Client(ClientConfig(admin=cluster.scheduler.admin))
+    config = KeysConfig(backup_target=DirectoryTarget(folder))
+    with plan_key_restore(client, key="owner", config=config) as plan:
+        assert plan.apply().created.first == (b"owner",)
+    assert cluster.value("owner") == "first"
+    # This needs the change log, in a subfolder of the target.
+    cluster.etcdctl("put", "later", "write")
+    with plan_key_restore(client, key="later", at="end", config=config) as plan:
+        assert plan.dry_run().unchanged == 1
+
+    # A source that is a URL does not use the target.
+    config = KeysConfig(backup_target=DirectoryTarget(folder / "missing"))
+    with plan_key_restore(client, f"{folder.as_uri()}/latest", key="owner", config=config) as plan:
+        assert plan.dry_run().unchanged == 1
+
+    [error] = cluster.ctl("changes", status=2).splitlines()
+    assert "cannot read the scheduler's custom backup target" in error
+    assert "-backup-url=file:///DIR -cluster-name=first" in error
+    url = folder.parent.as_uri()
+    assert "later" in cluster.ctl("changes", f"-backup-url={url}", "-cluster-name=first")
+
+
 def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
     """Neither has a URL for its record or its backups."""
     page = {}
@@ -81,7 +111,7 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
         return Scheduler(
             config,
             store=SqliteStore(tmp_path / "first.db"),
-            backups=lambda: DirectoryTarget(tmp_path / "backups"),
+            backups=lambda: DirectoryTarget(tmp_path / "first"),
         )
 
     with stand(tmp_path, "-agents=3") as mesos:
@@ -95,6 +125,7 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
             admin_port=0,
             artifact_port=0,
             probe_interval_seconds=1,
+            change_log_interval=1,
             mesos_offer_refuse_seconds=1,
         )
         other = evolve(config, cluster_name="second", cluster_size=2)
@@ -103,7 +134,7 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
                 first, second = cluster_of(mesos, scheduler), cluster_of(mesos, audited)
                 first.etcdctl("put", "owner", "first")
                 second.etcdctl("put", "owner", "second")
-                first.back_up()
+                check_access_to_custom_target(first, tmp_path / "first")
             assert "uninstalled" in first_scheduler(evolve(config, uninstall="first")).run()
 
             second.ctl("resize", "1", "-wait")
