@@ -16,6 +16,7 @@ from typing import Any
 from logfmter import Logfmter
 
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger, with_summary_only
 from etcdmesos.untrusted_text import printable
 
 from . import flags as f
@@ -85,12 +86,13 @@ class _LogFile(logging.handlers.RotatingFileHandler):
         elif time.monotonic() >= self._silent_until:
             self._silent_until = time.monotonic() + SAID_AGAIN
             said = {"file": self.baseFilename, "reason": error.strerror}
-            logging.getLogger(__name__).warning("a log file cannot be written", extra=said)
+            get_logger(__name__).warning("a log file cannot be written", extra=said)
 
 
 class _Formatter(logging.Formatter):
     def fields(self, record: logging.LogRecord) -> dict[str, Any]:
         """The record's fields, named as in etcd and most programs in Go."""
+        record = with_summary_only(record)
         extra = Logfmter.get_extra(record)
         level = record.levelname.lower()
         fields = {
@@ -132,7 +134,7 @@ class _KnownToScripts(Logfmter):
         )
 
     def format(self, record: logging.LogRecord) -> str:
-        return printable(super().format(record))
+        return printable(super().format(with_summary_only(record)))
 
 
 _FORMATTERS: Mapping[str, Callable[[], logging.Formatter]] = {

@@ -6,7 +6,6 @@ here, and a failed reload cannot change it.
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
 import threading
@@ -15,11 +14,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import get_logger
 
 from .flags import CONFIG
 from .settings import FlagValues, without_logins
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 def defer_sighup() -> None:

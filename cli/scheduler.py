@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import faulthandler
-import logging
 import os
 import signal
 import threading
@@ -11,6 +10,7 @@ import threading
 from etcdmesos.config.scheduler_setup import FILES_READ_ONCE, SchedulerSetup
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 
 from . import scheduler_flags
 from .daemon import exit_after, stop_on_signals
@@ -21,7 +21,7 @@ from .scheduler_flags import FLAGS, PROGRAM
 from .settings import FlagValues
 from .systemd import take_notifier
 
-log = logging.getLogger("etcdmesos.scheduler")
+log = get_logger("etcdmesos.scheduler")
 
 
 def main() -> None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import socket
 from collections.abc import Callable
 from functools import partial
 
-log = logging.getLogger(__name__)
+from etcdmesos.loggers import get_logger
+
+log = get_logger(__name__)
 
 _SEND_TIMEOUT_SECONDS = 2.0
 

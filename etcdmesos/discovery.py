@@ -17,7 +17,6 @@ thread, create a `Discovery`.
 
 from __future__ import annotations
 
-import logging
 import threading
 import time
 from collections.abc import Generator, Iterator, Sequence
@@ -33,6 +32,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.choice import Cluster, NotFound, Voter
 from etcdmesos.locator.finder import Wanted
+from etcdmesos.loggers import get_logger
 
 if TYPE_CHECKING:
     # Not `etcd3` itself, which type checkers would take for private to this module.
@@ -49,7 +49,7 @@ __all__ = [
     "watch",
 ]
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _RETRY_SECONDS = 0.5
 """The delay between lookups while the cluster is not found.  Master queries have their own

@@ -44,9 +44,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="where to keep the database")
     parser.add_argument("--etcd-bin", default="", help="default: on PATH")
     parser.add_argument("--executor-bin", default="", help="default: as installed by pip")
-    formatter = logging.Formatter("%(levelname)s %(message)s %(said)s", defaults={"said": ""})
     logging.basicConfig(level=logging.INFO)
-    logging.root.handlers[0].setFormatter(formatter)
     try:
         run(parser.parse_args())
     except (EtcdMesosError, OSError) as error:

@@ -91,7 +91,8 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
         raise BadUsage("-config is missing: set it to the file of a scheduler or a proxy")
     if values["timeout"] <= 0:
         raise BadUsage("-timeout must be more than 0")
-    logging.getLogger("etcdmesos").addHandler(logging.NullHandler())  # no log on stderr
+    # Keep the log off stderr.
+    logging.getLogger("etcdmesos").addHandler(logging.NullHandler())  # noqa: TID251
     run = _proxy_results if _is_proxy(values) else _scheduler_results
     results = []
     for result in run(values):

@@ -25,7 +25,7 @@ def admin_client(values: FlagValues, environment: Mapping[str, str], output: Out
     """Return the client for the schedulers at -admin.  Raises BadUsage."""
     if values["admin"].startswith("zk://"):
         for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
-            logging.getLogger(name).addHandler(logging.NullHandler())
+            logging.getLogger(name).addHandler(logging.NullHandler())  # noqa: TID251
     token = _token(values, f.variables(environment))
     return Client(f.to_config(ClientConfig, {**values, "token": token}), reporter=_Printer(output))
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import json
-import logging
 import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 from etcdmesos.untrusted_text import decode_text_file
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 T = TypeVar("T")
 U = TypeVar("U")

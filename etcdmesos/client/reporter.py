@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import logging
-
+from etcdmesos.loggers import get_logger
 from etcdmesos.untrusted_text import printable
 
-log = logging.getLogger("etcdmesos.client")
+log = get_logger("etcdmesos.client")
 
 
 class Reporter:

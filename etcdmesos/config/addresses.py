@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from ipaddress import ip_address
 
 from attrs import frozen
@@ -12,8 +11,9 @@ from etcdmesos.adapters.http.own_address import address_towards, address_towards
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger("etcdmesos.scheduler")
+log = get_logger("etcdmesos.scheduler")
 
 FIRST_MASTER = 5.0
 """Seconds to wait at the start for ZooKeeper to name the leading master."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,8 +14,9 @@ from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.scheduler import SchedulerConfig, etcd_options, run_mode
 from etcdmesos.config.scheduler_warnings import warnings_about_etcd
 from etcdmesos.etcd.disk_budget import MEBIBYTE
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger("etcdmesos.scheduler")
+log = get_logger("etcdmesos.scheduler")
 
 EXECUTOR = "etcd-mesos-executor"
 

@@ -24,12 +24,13 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import CommandFailed, ShutdownAsked
 from etcdmesos.executor.model import ExecutorRecord, Model
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Exit, Step
 
 __all__ = ["Executor", "ExecutorConfig"]
 
-log = logging.getLogger("etcdmesos.executor")
+log = get_logger("etcdmesos.executor")
 
 
 class Executor(Daemon):

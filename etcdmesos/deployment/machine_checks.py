@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 import os
 import tempfile
 from contextlib import ExitStack, suppress
@@ -27,9 +26,10 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.members import bracketed
 from etcdmesos.etcd.versions import format_version
+from etcdmesos.loggers import get_logger
 from etcdmesos.units import iso
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 def check_secrets(config: SchedulerConfig) -> str:

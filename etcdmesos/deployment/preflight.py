@@ -5,7 +5,6 @@ No check subscribes to Mesos, joins the election or saves the record, so a clust
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
@@ -53,12 +52,13 @@ from etcdmesos.config.target import target_access
 from etcdmesos.deployment import machine_checks, room
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import MachineWindow, ScheduleParser
 from etcdmesos.mesos.possible_offers import MasterPolicy, OffersParser, PolicyParser
 from etcdmesos.units import iso
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _REMOTE = ("master", "record", "agents", "backups", "cluster")
 _CORRECT = "correct the setting"

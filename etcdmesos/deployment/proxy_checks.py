@@ -5,7 +5,6 @@ The checks only read, and need no files but the proxy's.  The proxy may be runni
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
@@ -26,13 +25,14 @@ from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.members import bracketed
 from etcdmesos.locator.choice import cluster_errors
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import ClusterNotFound
 from etcdmesos.proxy.routing import Condition, endpoints_of
 from etcdmesos.units import iso
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _READABLE = "correct the file, and make it readable for the proxy's user"
 _REACH_MASTER = "check -master and its credentials, and that this machine can reach it"

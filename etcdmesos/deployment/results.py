@@ -14,6 +14,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups.target import on_a_thread
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import with_summary_only
 
 LOCAL_SECONDS = 60.0
 
@@ -68,7 +69,8 @@ class _Warnings(logging.Handler):
         self.by_thread: dict[threading.Thread, list[str]] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
-        text = ": ".join(filter(None, (record.getMessage(), getattr(record, "reason", ""))))
+        summary = with_summary_only(record).getMessage()
+        text = ": ".join(filter(None, (summary, getattr(record, "reason", ""))))
         self.by_thread.setdefault(threading.current_thread(), []).append(text)
 
 
@@ -77,7 +79,7 @@ def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
     start, warnings = time.monotonic(), _Warnings()
     futures: dict[str, Future[Result]] = {}
     late: set[str] = set()
-    logging.getLogger().addHandler(warnings)
+    logging.getLogger().addHandler(warnings)  # noqa: TID251
     try:
         for check in checks:
             futures[check.name] = on_a_thread(partial(_run, check, futures, warnings))
@@ -93,7 +95,7 @@ def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
                     yield Result(check.name, Outcome.FAILED, message, check.remedy)
                 late.add(check.name)
     finally:
-        logging.getLogger().removeHandler(warnings)
+        logging.getLogger().removeHandler(warnings)  # noqa: TID251
 
 
 def _run(check: Check, futures: Mapping[str, Future[Result]], warnings: _Warnings) -> Result:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 
 from etcdmesos.cluster.placement import places
@@ -11,12 +10,13 @@ from etcdmesos.cluster.placement.selection import Placed
 from etcdmesos.cluster.state.constraints import describe_exclusions, is_region_aware
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.deployment.results import Problem
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import GPUS, MasterState
 from etcdmesos.mesos.offers import MachineWindow, Offer
 from etcdmesos.mesos.possible_offers import MasterPolicy
 from etcdmesos.mesos.resources import scalar_total
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 REMEDY = "add agents, lower the -sandbox-…-limit flags or -volume-size, or relax -constraints"
 

@@ -22,7 +22,8 @@ from attrs import frozen
 from etcdmesos.errors import BadChart, IllegalEvent
 from etcdmesos.statemachine.definition import Definition, NoTransition, Transition
 
-logging.getLogger("transitions").setLevel(logging.WARNING)  # it logs every callback at INFO
+# It logs every callback at INFO.
+logging.getLogger("transitions").setLevel(logging.WARNING)  # noqa: TID251
 
 C = TypeVar("C")
 Condition = Callable[[C], bool]

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 from copy import copy
 from typing import Any
 
 from attrs import define, field
 
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.checks import AnyController, completed_by, pure_step
 from etcdmesos.statemachine.definition import RECONCILE, Transition
 from etcdmesos.statemachine.step import CommandDone, Event, Step
 from etcdmesos.statemachine.triggers import OUTCOMES, outcome_name
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 @define

@@ -6,7 +6,6 @@ this thread, in the order in which the events arrived.  The rules are in `loop.p
 
 from __future__ import annotations
 
-import logging
 import math
 import queue
 import time
@@ -15,6 +14,7 @@ from inspect import iscoroutinefunction
 from typing import Generic, TypeVar
 
 from etcdmesos.errors import StoreError
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.loop import (
     Loop,
     Ports,
@@ -42,7 +42,7 @@ M = TypeVar("M")
 R = TypeVar("R")
 A = TypeVar("A")
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 LONGEST_WAIT = 1.0
 """The longest single wait in seconds.  Python runs signal handlers only on the main thread, and

@@ -7,7 +7,6 @@ are harmless if they fail halfway.
 
 from __future__ import annotations
 
-import logging
 import math
 import queue
 import subprocess
@@ -17,10 +16,11 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 Job = Callable[[], None]
 Function = Callable[[Any], Event | Coroutine[Any, Any, Event | None] | None]

@@ -151,7 +151,7 @@ def test_a_machine_without_room_for_a_trial_does_without(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     number = tuple(map(int, VERSIONS[-1].split(".")))
     etcd_trial.check_member(binary(VERSIONS[-1]), number, [], DERIVED, authority)
-    assert [r.message for r in caplog.records] == ["could not test etcd on this machine"]
+    assert [r.msg for r in caplog.records] == ["could not test etcd on this machine"]
 
 
 def test_an_etcd_given_by_a_relative_path() -> None:

@@ -14,12 +14,14 @@ import pytest
 from etcdmesos.adapters.admin.step_log import LASTING, Waits
 from etcdmesos.cli.logs import say
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.loggers import get_logger
 
 DAEMON = """
-import logging, sys
+import sys
 from etcdmesos.cli.logs import log_to
+from etcdmesos.loggers import get_logger
 log_to("daemon", *sys.argv[1:])
-log = logging.getLogger("x")
+log = get_logger("x")
 log.warning("failed", extra={"reason": "a\\nb\\x1b[2K\\x9b1A"})
 log.info("phase", extra={"said": "it serves", "code": "all_healthy"})
 try:
@@ -91,6 +93,13 @@ def test_json_has_the_same_keys(tmp_path: Path) -> None:
         "code": "all_healthy",
     }
     assert "ValueError" in bug["stacktrace"]
+
+
+def test_any_formatter_prints_the_details_on_one_line(caplog: pytest.LogCaptureFixture) -> None:
+    get_logger("x").warning("%s failed", "upload", extra={"said": "100%s\nfull", "disk": "a b"})
+    assert caplog.messages == ["upload failed: 100%s\\nfull (disk=a b)"]
+    [record] = caplog.records
+    assert (record.msg, record.disk, record.pathname) == ("upload failed", "a b", __file__)
 
 
 def test_what_is_waited_for_is_said_at_once_and_not_again_and_again() -> None:

@@ -92,6 +92,14 @@ def test_it_runs_in_any_thread_until_it_is_stopped_and_only_once(config):
         scheduler.run()
 
 
+def test_the_standard_log_format_names_an_unreachable_master(config, caplog):
+    def failures():
+        return [message for message in caplog.messages if message.startswith("failure")]
+
+    with Scheduler(config):
+        assert config.master in until(failures, "the failure is logged")[0]
+
+
 def test_a_stop_before_the_start_is_not_lost(config):
     scheduler = Scheduler(config)
     scheduler.stop()

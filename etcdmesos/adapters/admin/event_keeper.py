@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import logging
 import re
 import threading
 import time
@@ -23,8 +22,9 @@ from attrs import frozen
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.errors import StoreUnavailable
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 PIECE = 32 * 1024

@@ -7,7 +7,6 @@ stores them next to the record, so that the next active scheduler can continue t
 from __future__ import annotations
 
 import json
-import logging
 import math
 import re
 import threading
@@ -25,9 +24,10 @@ from etcdmesos.adapters.etcd.http import Deadline, GatewayError, ask
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
+from etcdmesos.loggers import get_logger
 from etcdmesos.units import iso
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 EVERY = 15
 """Seconds between two readings."""

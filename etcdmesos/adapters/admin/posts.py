@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import hmac
 import json
-import logging
 import socket
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -28,8 +27,9 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import describe_standby
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger("etcdmesos.admin")
+log = get_logger("etcdmesos.admin")
 
 Snapshot = Callable[[], tuple[Model, float]]
 """The latest model and the present moment on the same clock."""

@@ -14,9 +14,10 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.step import Event, Step
 
-scheduler_log = logging.getLogger("etcdmesos.scheduler")
+scheduler_log = get_logger("etcdmesos.scheduler")
 
 
 LASTING = 2.0

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import calendar
 import contextlib
-import logging
 import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -39,8 +38,9 @@ from etcdmesos.backups.manifest import (
     newest_first,
     origin_in,
 )
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 STAMP = "%Y%m%dT%H%M%SZ"
 NEWEST = 2

@@ -5,7 +5,6 @@ Standard library alone, as executors have it.
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import re
@@ -21,10 +20,11 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.certificates import contents
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 from etcdmesos.memory_file import memory_file
 from etcdmesos.units import iso
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _OF_MESOS = ("AES256-SHA", "AES128-SHA")
 """By default Mesos knows ciphers with SHA-1 alone, and a Python built from python.org's sources

@@ -7,7 +7,6 @@ failed, and nothing is tried twice.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -53,11 +52,12 @@ from etcdmesos.cluster.state.events import (
     WritesStopped,
 )
 from etcdmesos.etcd.members import Fsyncs
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import Job, OrderedWorker, Port, Worker, WorkerClosed
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _IMPORT_DELAY = 5.0
 """Seconds after which gRPC is imported in any case, so that a standby is ready to take over."""

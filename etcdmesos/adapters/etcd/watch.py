@@ -7,7 +7,6 @@ leaves out the deletes of a compacted revision, so that must never be the first 
 from __future__ import annotations
 
 import contextlib
-import logging
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -25,11 +24,12 @@ from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import get_logger
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.etcd.watched_member import WatchedMember
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 """One message holds a revision, or up to 1,000 of a backlog.  This is enough for a delete of a

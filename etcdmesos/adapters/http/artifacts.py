@@ -17,7 +17,6 @@ import asyncio
 import contextlib
 import hashlib
 import hmac
-import logging
 import os
 import secrets
 import ssl
@@ -44,8 +43,9 @@ from etcdmesos.adapters.http.connection import Patience
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 _CHUNK_BYTES = 1024 * 1024

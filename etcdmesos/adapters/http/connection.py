@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import logging
 import socket
 import time
 from asyncio.sslproto import SSLProtocol
@@ -21,7 +20,9 @@ import h11
 from attrs import frozen
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-log = logging.getLogger(__name__)
+from etcdmesos.loggers import get_logger
+
+log = get_logger(__name__)
 
 MOST_CONNECTIONS = 256
 """At one port, at the same time.  Two ports of so many leave half of the 1024 descriptors that a

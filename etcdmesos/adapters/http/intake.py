@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hmac
-import logging
 import secrets
 import threading
 import time
@@ -26,8 +25,9 @@ from starlette.routing import Route
 from etcdmesos.adapters.http.artifacts import KEY_BYTES
 from etcdmesos.adapters.http.connection import LONG_REQUEST
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 IDLE_SECONDS = 60.0
 """How long an executor may send nothing.  It gives up by itself before that."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 import os
 import socket
 import ssl
@@ -29,11 +28,12 @@ from etcdmesos.adapters.http.connection import (
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.optional_tls import with_optional_tls
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import replace_surrogates
 from etcdmesos.untrusted_text import printable
 from etcdmesos.uvicorn_end import cut_connections, stop_accepting
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _GRACE_SECONDS = 1.0
 """For answers under way at `close()`; what goes on longer (a stream of events) is cut."""

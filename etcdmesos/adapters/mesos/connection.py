@@ -9,7 +9,6 @@ subscription.  No decision belongs here, and no queue: ordering calls is `schedu
 from __future__ import annotations
 
 import contextlib
-import logging
 import math
 import os
 import select
@@ -34,8 +33,9 @@ from etcdmesos.adapters.mesos.stream import (
     StreamEnded,
 )
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 _SCHEDULER_PATH = "/api/v1/scheduler"
 _REDIRECTS_MAX = 3

@@ -7,7 +7,6 @@ Nothing is acknowledged, answered or decided here.
 from __future__ import annotations
 
 import base64
-import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -28,12 +27,13 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.offers import InverseOffer, Offer
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.untrusted_text import truncate_text
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 Json = Mapping[str, Any]
 

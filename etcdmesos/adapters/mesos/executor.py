@@ -12,7 +12,6 @@ import base64
 import binascii
 import contextlib
 import json
-import logging
 import math
 import os
 import select
@@ -53,6 +52,7 @@ from etcdmesos.executor.events import (
     UpdateRefused,
 )
 from etcdmesos.executor.model import Update
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -112,7 +112,7 @@ def _file(environment: Mapping[str, str], name: str, read: Callable[[str, str], 
     return read(path, f"{_TLS}{name}={path}") if path else b""
 
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 SUBSCRIBE_WITHIN = 10.0
 CALL_WITHIN = 10.0

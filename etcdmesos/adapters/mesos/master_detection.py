@@ -9,7 +9,6 @@ says so itself.
 
 from __future__ import annotations
 
-import logging
 import re
 import threading
 from collections.abc import Callable
@@ -22,6 +21,7 @@ from etcdmesos.adapters.mesos.http import MasterAddress
 from etcdmesos.adapters.zookeeper.client import AnswerLost, NotConnected, ZooKeeperSession, words
 from etcdmesos.adapters.zookeeper.lookout import Lookout
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos import json_text
 
 
@@ -60,7 +60,7 @@ class FixedMaster:
         """There is nothing to stop."""
 
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 _CLOSE_SECONDS = 2.0

@@ -9,7 +9,6 @@ unasked is only to decline inverse offers that cannot be read, and to acknowledg
 from __future__ import annotations
 
 import base64
-import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -47,13 +46,14 @@ from etcdmesos.cluster.state.events import (
     Disconnected,
     Event,
 )
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import CapabilitiesParser
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 _CLOSE_SECONDS = 2.0
 _OPERATION_FEEDBACK = "AGENT_OPERATION_FEEDBACK"

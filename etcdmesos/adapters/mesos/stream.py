@@ -33,11 +33,12 @@ from etcdmesos.adapters.http.client import (
 )
 from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https, remedy, untrusted
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.json_text import RecordIoDecoder
 from http_parser.http import HttpParser
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 def _give_back_sigint() -> None:
@@ -48,7 +49,7 @@ def _give_back_sigint() -> None:
 
 
 def _give_back_logging() -> None:
-    logger = logging.getLogger("pymesos")
+    logger = logging.getLogger("pymesos")  # noqa: TID251
     logger.removeHandler(pymesos.handler)
     # It logs whole events and tracebacks of ordinary disconnections; ours say the same in a line.
     logger.setLevel(logging.CRITICAL)

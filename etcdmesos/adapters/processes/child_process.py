@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import logging
 import os
 import signal
 import socket
@@ -26,9 +25,10 @@ from pathlib import Path
 from attrs import frozen
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.threads import Job, OrderedWorker
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 LOG_BYTES_MAX = 16 * 1024 * 1024

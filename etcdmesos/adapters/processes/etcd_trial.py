@@ -9,7 +9,6 @@ loopback ports, and gets the same requests as from the scheduler and the executo
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import subprocess
 import tempfile
@@ -35,12 +34,13 @@ from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE
 from etcdmesos.executor.plans import command_line
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.member_spec import MemberSpec
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.certificates.authority import Authority
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 SECONDS = 10.0
 _SOCKETS = ("--listen-peer-urls=unix://peers:1", "--listen-client-urls=unix://clients:1")

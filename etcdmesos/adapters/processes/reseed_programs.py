@@ -6,7 +6,6 @@ comes from is in `sandbox/data_copy.py`.
 
 from __future__ import annotations
 
-import logging
 import queue
 import signal
 import socket
@@ -21,9 +20,10 @@ from attrs import frozen
 from etcdmesos.adapters.processes.child_process import CannotStart, ChildProcess, Ended
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import last_error_in_log
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.threads import WorkerClosed
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 LOG_FILE = "reseed.log"
 STOP_WITHIN = 10.0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import random
 import resource
@@ -20,12 +19,13 @@ from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
 from etcdmesos.adapters.proxy.relay import Relay, handshake
+from etcdmesos.loggers import get_logger
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _CONNECT_TIMEOUT = 2.0
 _CONNECT_AT_ONCE = 64

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -46,8 +45,9 @@ from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 from etcdmesos.errors import BadUsage
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 _wall_clock = time.time  # noqa: TID251
 

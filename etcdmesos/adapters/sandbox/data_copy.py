@@ -7,7 +7,6 @@ is not changed, and the copy is gone when it ends.
 from __future__ import annotations
 
 import hashlib
-import logging
 import os
 import shutil
 import time
@@ -34,9 +33,10 @@ from etcdmesos.adapters.sandbox.files import (
 )
 from etcdmesos.etcd.bbolt import NotReadable
 from etcdmesos.etcd.members import MemberHealth
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 STATUS_WITHIN = 2.0
 IDLE_WITHIN = 10.0

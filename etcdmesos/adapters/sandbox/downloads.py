@@ -7,7 +7,6 @@ runs in the executor, so it uses only the standard library.
 from __future__ import annotations
 
 import hashlib
-import logging
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator
@@ -20,9 +19,10 @@ from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.reseed_programs import Cancelled
 from etcdmesos.adapters.sandbox.files import NotInSandbox, need_room, sha256_of, write_whole
 from etcdmesos.executor.commands import FetchSnapshot
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import SavedSnapshot, Tool
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 LIMITS = Limits(idle=10.0, total=120.0)
 """Less than a scheduler gives a seed (`Settings.seed_limit`)."""

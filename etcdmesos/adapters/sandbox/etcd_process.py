@@ -6,7 +6,6 @@ Nothing is decided here.  How a child process is kept is in `child_process`.
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import re
 import subprocess
@@ -47,13 +46,14 @@ from etcdmesos.executor.events import (
     MemberProbed,
 )
 from etcdmesos.executor.holding import FOLDER
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 LOG_FILE = "etcd.log"

@@ -74,12 +74,13 @@ from etcdmesos.executor.events import (
     SnapshotSaved,
 )
 from etcdmesos.executor.holding import FOLDER
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, SavedSnapshot
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 ASK_AGAIN_AFTER = 600.0

@@ -10,7 +10,6 @@ without backups leaves none.  If a note is lost, the next scheduler waits for th
 from __future__ import annotations
 
 import contextlib
-import logging
 from collections.abc import Collection, Iterator
 
 from etcdmesos.adapters.stores.history import HistoryStore
@@ -19,10 +18,11 @@ from etcdmesos.cluster.state.events import EndingsRead
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode, Settings
 from etcdmesos.errors import StoreUnavailable
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import ErasableStore, Post
 from etcdmesos.statemachine.step import Event
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 FOLDER = "endings"
 _OPEN, _ENDED = "-open", "-ended"

@@ -22,7 +22,6 @@ session has left are refused.
 
 from __future__ import annotations
 
-import logging
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -68,9 +67,10 @@ from etcdmesos.errors import (
     StoreForbidden,
     StoreUnavailable,
 )
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 
 RECORD_BYTES_MAX = 1_000_000

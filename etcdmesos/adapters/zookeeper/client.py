@@ -36,6 +36,7 @@ from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.http import host_names
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.loggers import get_logger
 
 # ZooKeeper over TLS: what kazoo needs for it.
 
@@ -83,7 +84,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return (readable, [], []) if readable else super().select(*args, **kwargs)
 
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 
 _DEFAULT_PORT = 2181
@@ -452,7 +453,7 @@ class Unrepeated(logging.Filter):
 
 
 # At DEBUG kazoo logs whole requests, the one that authenticates among them.
-_kazoo_logger = logging.getLogger("etcdmesos.adapters.zookeeper.client.kazoo")
+_kazoo_logger = logging.getLogger("etcdmesos.adapters.zookeeper.client.kazoo")  # noqa: TID251
 _kazoo_logger.setLevel(logging.INFO)
 # Two lines for each attempt to connect, and there is one every second.
 _kazoo_logger.addFilter(Unrepeated(anew="established"))

@@ -9,7 +9,6 @@ before everybody, itself included (kazoo issue 732).
 
 from __future__ import annotations
 
-import logging
 import time
 import uuid
 from operator import methodcaller
@@ -22,9 +21,10 @@ from etcdmesos.adapters.zookeeper.lookout import Lookout
 from etcdmesos.cluster import election as rules
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Clock, Post
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 FOLDER = "election"
 _CLOSE_SECONDS = 2.0

@@ -6,13 +6,13 @@ the current state.  The caller decides what is read.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
+from etcdmesos.loggers import get_logger
 
-logger = logging.getLogger(__name__)
+logger = get_logger(__name__)
 
 _PAUSE_AFTER_ERROR = 1.0
 

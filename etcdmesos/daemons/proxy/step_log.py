@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable
 
+from etcdmesos.loggers import get_logger
 from etcdmesos.proxy.model import FrontKind, FrontStarted, MemberChecked, Model
 from etcdmesos.proxy.routing import Condition, Endpoint, Routes
 from etcdmesos.statemachine.step import Event, Step
 
-log = logging.getLogger("etcdmesos.proxy")
+log = get_logger("etcdmesos.proxy")
 
 
 def _destination(model: Model) -> tuple[str, tuple[str, ...]]:

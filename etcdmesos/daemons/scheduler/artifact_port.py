@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -19,8 +18,9 @@ from etcdmesos.config.programs import EXECUTOR, ProgramSet
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.versions import format_version
+from etcdmesos.loggers import get_logger
 
-log = logging.getLogger("etcdmesos.scheduler")
+log = get_logger("etcdmesos.scheduler")
 
 RESTORER = "etcd-restorer"
 """The name under which executors fetch etcdutl or etcdctl."""

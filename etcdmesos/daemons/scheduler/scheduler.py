@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import socket
 import time
@@ -35,6 +34,7 @@ from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
 from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
 from etcdmesos.daemons.scheduler.readiness import completes_start
 from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
+from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import ErasableStore
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Exit, Step
@@ -43,7 +43,7 @@ from etcdmesos.version import VERSION
 if TYPE_CHECKING:
     from etcdmesos.cluster.controller import Controller
 
-log = logging.getLogger("etcdmesos.scheduler")
+log = get_logger("etcdmesos.scheduler")
 
 
 class Scheduler(Daemon):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,8 +24,9 @@ from etcdmesos.local_mesos.event_loop import event_loop
 from etcdmesos.local_mesos.model.books import Registry
 from etcdmesos.local_mesos.model.tasks import AgentDisk
 from etcdmesos.local_mesos.options import Options
+from etcdmesos.loggers import get_logger
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 @dataclass

@@ -66,7 +66,7 @@ def answer(client: socket.socket) -> bytes:
 
 
 def said(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [record.getMessage() for record in caplog.records]
+    return [record.msg for record in caplog.records]
 
 
 def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(

@@ -249,7 +249,7 @@ def test_log_messages_are_constant(
     scheduler.submit(NEW)
     posted.next(Subscribed)
     scheduler.close()
-    ended = [record for record in caplog.records if record.message == "Mesos subscription ended"]
+    ended = [record for record in caplog.records if record.msg == "Mesos subscription ended"]
     assert [record.__dict__["reason"] for record in ended] == ["the Mesos adapter was closed"]
 
 

@@ -8,7 +8,6 @@ a preference: a failed DataNode is tried again if no other can serve the request
 from __future__ import annotations
 
 import contextlib
-import logging
 import time
 from collections.abc import Callable, Iterator
 from functools import cache
@@ -16,9 +15,10 @@ from functools import cache
 from etcdmesos.adapters.backups.target import TargetBusy, TargetFailed
 from etcdmesos.adapters.backups.targets.calls import Query
 from etcdmesos.adapters.http.client import RequestFailed
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import server_of
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 EXCLUDE_SECONDS = 630.0
 """By default, a NameNode declares a silent DataNode dead after this time."""

@@ -62,10 +62,11 @@ from etcdmesos.adapters.backups.targets.s3_folders import list_in_groups
 from etcdmesos.adapters.backups.targets.s3_regions import aws_endpoint, bucket_region, endpoint_in
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.backups.manifest import origin_in
+from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.orders import Means, UploadTarget
 from etcdmesos.untrusted_text import printable
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 MEBIBYTE = 1024 * 1024
 ROOM = 2
@@ -154,6 +155,7 @@ def _aws_tools() -> Iterator[None]:
     be a secret."""
     from botocore.exceptions import BotoCoreError, ClientError, ConfigParseError
 
+    _hide_botocore_debug_log()
     try:
         yield
     except ConfigParseError as error:
@@ -164,6 +166,13 @@ def _aws_tools() -> Iterator[None]:
             f"the AWS configuration provides no S3 credentials ({type(error).__name__}): run `aws "
             "sts get-caller-identity` as the same user to see why"
         ) from None
+
+
+def _hide_botocore_debug_log() -> None:
+    """Keep botocore from inheriting the level DEBUG, at which it logs tokens and signatures."""
+    logger = logging.getLogger("botocore")  # noqa: TID251
+    if logger.level == logging.NOTSET and logger.isEnabledFor(logging.DEBUG):
+        logger.setLevel(logging.INFO)
 
 
 class S3Target:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
-import logging
 import re
 import time
 from collections.abc import Collection, Iterator, Mapping
@@ -48,10 +47,11 @@ from etcdmesos.adapters.backups.targets.refusals import (
     webhdfs_error,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
+from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import JsonStreamParser
 from etcdmesos.protocol.orders import Means, UploadTarget, server_of
 
-log = logging.getLogger(__name__)
+log = get_logger(__name__)
 
 NOT_ACTIVE = ("StandbyException", "RetriableException")
 """What a NameNode says that is not the active one, or not yet."""
