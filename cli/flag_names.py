@@ -70,6 +70,7 @@ OF_ANY_PROGRAM = (
     "etcdutl-bin",
     "executor-bin",
     "failover-timeout-seconds",
+    "failure",
     "first-port",
     "first-seed",
     "follow",
@@ -179,5 +180,6 @@ OF_ANY_PROGRAM = (
     "zk-framework-persist",
     "zk-key-file",
     "zk-session-timeout-seconds",
+    "zones",
 )
 """One file of variables may be meant for several programs."""

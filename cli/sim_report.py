@@ -37,7 +37,8 @@ FLAGS = tuple(evolve(flag, exact=True) for flag in f.group(
            "override it"),
     f.Flag("agents", f.whole_number, AGENTS, "number of agents that may run members"),
     f.Flag("zones", f.whole_number, ZONES, "number of zones or racks, which share the agents"),
-    f.Flag("failure", f.OneOf(tuple(FAILURES)), (), "report only this failure", repeatable=True,
+    f.Flag("failure", f.OneOf(tuple(FAILURES)), (), f"report only this failure:"
+           f" {', '.join(FAILURES)}", repeatable=True,
            unset="all", takes="NAME"),
     f.Flag("output", f.OneOf(("table", "json")), "table", "format of the report"),
 ))  # fmt: skip

@@ -16,7 +16,7 @@ PROGRAMS: tuple[tuple[str, str, Sequence[Flag]], ...] = (
      proxy_flags.FLAGS),
     (local.PROGRAM, "runs Mesos and an etcd cluster on this machine for testing",
      local.OWN_FLAGS),
-    (sim.PROGRAM, "tests the scheduler and executors with simulated failures", sim.FLAGS),
+    (sim.PROGRAM, "simulates failures, to test a configuration or the code", sim.FLAGS),
     (executor.PROGRAM, "runs one member (only Mesos agents start this program)", executor.FLAGS),
 )  # fmt: skip
 """Each program has a name, a description and flags."""

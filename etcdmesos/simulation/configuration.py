@@ -7,14 +7,17 @@ in a simulated world, such as the real agents' names and the real backup target.
 from __future__ import annotations
 
 import re
+from typing import Any
 
 from attrs import evolve, fields_dict
 
+from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.cluster.state.constraints import Constraint, Operator
 from etcdmesos.cluster.state.settings import Artifacts, Restorer, Settings
 from etcdmesos.config.backups import backup_settings, restore_settings
-from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler import SchedulerConfig, etcd_options
 from etcdmesos.config.scheduler_setup import placement_settings, settings_without_files
+from etcdmesos.errors import BadUsage
 from etcdmesos.simulation.backups.storage import CLUSTER
 from etcdmesos.simulation.etcd.options import OPTIONS_WITH_EFFECT, Version
 from etcdmesos.simulation.mesos.options import AgentSpec, zone_name
@@ -22,18 +25,23 @@ from etcdmesos.simulation.mesos.options import AgentSpec, zone_name
 MASTER = "master:5050"
 TARGET = "s3://simulated/etcd"
 TOOL = "etcd-mesos simulated"
+_NUMBERS = ("heartbeat-interval", "election-timeout", "snapshot-count")
 _NOT_SIMULATED = (
     "adopt", "adopt_accept", "restore_from", "restore_at", "start_empty",
     "uninstall", "forget_cluster", "rebuild_record", "volume_type",
 )  # fmt: skip
 """These settings keep their defaults.  Most of them matter only at one start of a real cluster."""
+_DEFAULTS: dict[str, Any] = {
+    name: fields_dict(SchedulerConfig)[name].default for name in _NOT_SIMULATED
+}
 
 
 def simulated_settings(config: SchedulerConfig, etcd_version: str) -> Settings:
     """Return the controller's settings in a simulated world.  Raises BadUsage."""
+    _check_etcd_options(config)
     config = evolve(
         config,
-        **{name: fields_dict(SchedulerConfig)[name].default for name in _NOT_SIMULATED},
+        **_DEFAULTS,
         cluster_name=CLUSTER,
         framework_name="",
         backup_drill_interval=0.0,
@@ -54,8 +62,7 @@ def simulated_settings(config: SchedulerConfig, etcd_version: str) -> Settings:
 
 def not_simulated(config: SchedulerConfig) -> list[str]:
     """Return the flags in `config` that the simulation ignores, without any secret values."""
-    defaults = fields_dict(SchedulerConfig)
-    changed = [name for name in _NOT_SIMULATED if getattr(config, name) != defaults[name].default]
+    changed = [name for name, default in _DEFAULTS.items() if getattr(config, name) != default]
     options = map(_name_of, config.etcd_option)
     constraints = placement_settings(config).constraints
     return [
@@ -93,6 +100,17 @@ def _for_simulated_agents(constraint: Constraint) -> Constraint | None:
     if constraint.field == "@zone" and is_one_name:
         return Constraint("@zone", operator, zone_name(0))
     return None
+
+
+def _check_etcd_options(config: SchedulerConfig) -> None:
+    """Reject numbers that the simulated etcd cannot use.  A real scheduler asks etcd itself."""
+    for option in config.etcd_option:
+        if _name_of(option) in _NUMBERS and not re.fullmatch(r"[^=]+=[1-9]\d{0,8}", option):
+            raise BadUsage(f"-etcd-option={option:.80}: must be a whole number above 0")
+    arguments = etcd_options(config).arguments
+    heartbeat = etcd_trial.number(arguments, "heartbeat-interval") or 100
+    if (etcd_trial.number(arguments, "election-timeout") or 1000) < 5 * heartbeat:
+        raise BadUsage("-etcd-option: election-timeout must be at least 5 times heartbeat-interval")
 
 
 def _name_of(etcd_option: str) -> str:

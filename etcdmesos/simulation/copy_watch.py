@@ -273,7 +273,7 @@ class CopyWatch:
         if in_use and not needed and not volume:
             return
         former = (self._copy(one) for one in self._on_disks() if not self._in_use(one.data))
-        copy, others = self._copy(stored), (*self.durable_copies(), *(() if in_use else former))
+        copy, others = self._copy(stored), (*self._durable_copies(), *(() if in_use else former))
         self._destroyed += [stored] if needed else []
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
@@ -303,6 +303,11 @@ class CopyWatch:
             return "", None
         newest = max(leaders, key=lambda p: (self._clusters.index(p.cluster_id), p.raft.term))
         return hexadecimal(newest.cluster_id), frozenset(newest.raft.state.keys)
+
+    def readable(self) -> Iterator[frozenset[str]]:
+        """Yield the keys of each copy that an operator could read, even if no record lists it."""
+        yield from (copy.keys for copy in self._durable_copies() if copy.reachable)
+        yield from (self._copy(stored).keys for stored in self._on_disks() if stored.host.up)
 
     def can_rebuild(self) -> bool:
         """Return whether a current member's data is on a volume, or held by an executor."""
@@ -355,7 +360,7 @@ class CopyWatch:
             keys = frozenset(snapshot.state.keys)
             yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
-    def durable_copies(self) -> Iterator[f.Copy]:
+    def _durable_copies(self) -> Iterator[f.Copy]:
         """The copies that still exist, each as far as the stored change log continues it."""
         log = self._world.observer.log
         for copy, cluster in self._copies_by_cluster():

@@ -29,6 +29,8 @@ from tests.waiting import until
         ("-planted-bug=x", "unknown bug 'x'"),
         ("-agents=6 -sweep", "-sweep cannot be used with -agents"),
         ("-agents=1000000", "-agents=1000000: must be 1 to 100"),
+        ("-etcd-option=election-timeout=0", "must be a whole number above 0"),
+        ("-etcd-option=election-timeout=1", "at least 5 times heartbeat-interval"),
         ("-zones=0", "-zones=0: must be 1 to 100"),
         ("-failure=flood", "'flood' is not one of member"),
         ("-zones=2 -seed=1", "add one -failure"),

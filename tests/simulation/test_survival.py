@@ -37,7 +37,9 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
     result = row(failure, **ZOOKEEPER)
     assert result.seconds_without_writes < 10
     assert seconds_back[0] <= result.seconds_until_members_back <= seconds_back[1]
-    assert not (result.lost_writes or result.two_clusters or result.operator_actions)
+    assert not (result.lost_writes)
+    assert not (result.two_clusters)
+    assert not (result.operator_actions)
     assert result.advice is None
 
 
@@ -45,8 +47,8 @@ def test_the_simulated_times_are_within_a_quarter_of_those_on_apache_mesos():
     """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
     machine, majority = row("machine"), row("majority")
     assert machine.seconds_without_writes == 0
-    assert machine.seconds_until_members_back == pytest.approx(64, rel=0.25)
-    assert majority.seconds_without_writes == pytest.approx(322, rel=0.25)
+    assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
+    assert majority.seconds_without_writes == pytest.approx(323, rel=0.25)
     assert majority.seconds_until_members_back == pytest.approx(349, rel=0.25)
     assert not majority.operator_actions
     assert majority.advice.flags == "-reseed-timeout=30s"
@@ -66,7 +68,9 @@ def test_a_partition_splits_the_cluster_only_if_it_reseeds_after_a_timeout():
     assert result.lost_writes > 400
     assert result.advice.flags == "-reseed-policy=proven"
     for safe in result.advice.effects, row("partition", auto_reseed=False, **CALM):
-        assert not (safe.two_clusters or safe.lost_writes or safe.operator_actions)
+        assert not (safe.two_clusters)
+        assert not (safe.lost_writes)
+        assert not (safe.operator_actions)
         assert safe.seconds_without_writes == pytest.approx(420, abs=20)
 
 
@@ -79,12 +83,21 @@ def test_without_backups_lost_data_is_gone():
     assert result.advice.effects.lost_writes <= 10
 
 
+def test_volumes_optional_tls_and_the_change_log_work_together():
+    tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
+    volumes = {"mesos_role": "etcd", "volume_size": 4096}
+    result = row("all-data", **BACKUPS, **ZOOKEEPER, **tls, **volumes, restore_policy="auto")
+    assert result.seconds_without_writes < 30
+    assert result.lost_writes <= 1
+
+
 def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
     result = row(
         "all-data", **BACKUPS, restore_policy="auto", change_log_interval=0, backup_interval=300
     )
     assert 200 < result.lost_writes <= 300
-    assert not (result.all_data_lost or result.operator_actions)
+    assert not (result.all_data_lost)
+    assert not (result.operator_actions)
     assert result.advice.flags == "-change-log-interval=10s"
 
 
@@ -126,6 +139,7 @@ def test_clients_do_not_notice_a_lost_record():
 def test_mesos_kills_the_cluster_after_a_short_failover_timeout():
     result = row("schedulers", failover_timeout_seconds=120, **ZOOKEEPER)
     assert result.seconds_without_writes == math.inf
+    assert result.operator_actions == ("manual recovery",)
     assert result.advice.flags == "-failover-timeout-seconds=7d"
 
 

@@ -28,8 +28,9 @@ _DELAY = (0.001, 0.1)
 
 
 def _at(world: World, url: str) -> EtcdProcess | None:
-    ours = (one for one in world.etcd.processes if one.options.client_url == url)
-    return next((one for one in ours if one.serving_peers), None)
+    # With -tls-optional, a member's port serves both http and https.
+    running = (process for process in world.etcd.processes if process.serving_peers)
+    return next((p for p in running if address_of(p.options.client_url) == address_of(url)), None)
 
 
 def is_silent(world: World, party: str, url: str) -> bool:

@@ -138,6 +138,9 @@ def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:
         yield _Change(
             f"-agents={agents} -zones={zones}", evolve(options, agents=agents, zones=zones)
         )
+    elif options.settings().constraints:  # they may need the spare agents in a particular zone
+        agents = options.agents + spare * options.zones
+        yield _Change(f"-agents={agents}", evolve(options, agents=agents))
     if options.scheduler_config().member_timeout > 60:
         yield _set(options, "-member-timeout=1m", member_timeout=60.0)
 

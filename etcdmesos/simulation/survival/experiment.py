@@ -11,8 +11,9 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import events
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
-from etcdmesos.errors import BadUsage
-from etcdmesos.simulation.facts import Fact, Stepped
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.simulation.facts import BackupCounts, Fact, Stepped
+from etcdmesos.simulation.judging import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.operator import PARTY
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import healthy
@@ -55,14 +56,21 @@ class Effects:
     """Whether no disk or backup that is left has a copy of the data."""
     two_clusters: bool
     operator_actions: tuple[str, ...]
-    """The commands that the operator used."""
+    """The commands that the operator used, and "manual recovery" if they were not enough."""
 
 
 def measure(
     options: Options, failure: str, write: Callable[[str], object] | None = None
 ) -> Effects:
     """Run the failure with that name.  `write` gets the trace.  Raises DoesNotStart."""
-    return _Experiment(World(options, write=write, oracles=False), failure).run()
+    try:
+        return _Experiment(World(options, write=write, oracles=False), failure).run()
+    except (Violation, Runaway, ImpossibleWorld) as error:
+        problem = str(error).partition("\n")[0]
+        raise EtcdMesosError(
+            f"the simulation has hit a bug: {problem}; report it with the trace of "
+            f"-failure={failure} -seed={options.seed}"
+        ) from error
 
 
 class _Experiment:
@@ -94,6 +102,8 @@ class _Experiment:
         members_back = self._await_recovery()
         acknowledged = {key for writer in clients for key in writer.acknowledged}
         surviving = self._surviving_keys()
+        if not self._serves():
+            self._actions["manual recovery"] = None
         return Effects(
             seconds_without_writes=round(client.longest_outage, 1) if self._serves() else math.inf,
             seconds_until_members_back=members_back,
@@ -140,10 +150,7 @@ class _Experiment:
         """Return the cluster's keys or, if none serves, those of the best copy that is left."""
         copies = self._world.observer.copies
         _, served = copies.served()
-        if served is not None:
-            return served
-        reachable = (copy.keys for copy in copies.durable_copies() if copy.reachable)
-        return max(reachable, key=len, default=None)
+        return served if served is not None else max(copies.readable(), key=len, default=None)
 
     def _call_operator(self) -> None:
         """From now on, the operator does what the status asks for."""
@@ -164,8 +171,11 @@ class _Experiment:
 
 
 def _start_cluster(world: World) -> None:
+    """Run until the cluster is healthy, and has its first backup if it takes any."""
+    missing = {"backup"} if world.settings.backups else set()
+    world.when(BackupCounts, 1, missing.clear)
     world.start()
-    world.clock.run_while(lambda: not healthy(world), STARTS_WITHIN)
+    world.clock.run_while(lambda: missing or not healthy(world), STARTS_WITHIN)
     if not healthy(world):
         scheduler, options = world.scheduler, world.options
         reason = why(scheduler.model, scheduler.now) if scheduler.model else scheduler.last_exit
