@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
+
+from attrs import asdict
 
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.statemachine.context import Durable, Saved
 from etcdmesos.statemachine.record_converter import new_converter
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import Command
+
+
+class _IncompleteCommands(tuple[Command, ...]):
+    """The commands of a loaded record whose text has further commands that cannot be parsed."""
+
+    skipped: list[tuple[str, Any]]
+    """The class name and the JSON data of each of those."""
 
 
 class RecordText:
@@ -46,7 +55,7 @@ class RecordText:
                     for name, value in self._load("fields", data["fields"], dict).items()
                     if name in self._types
                 },
-                under_way=tuple(self._load_commands(data["under_way"])),
+                under_way=self._load_commands(data["under_way"]),
             )
         except (ValueError, TypeError, KeyError) as error:
             raise RecordUnreadable(
@@ -81,13 +90,20 @@ class RecordText:
             raise ValueError(f"{name} would be {reloaded!r} instead of {value!r}")
         return data
 
-    def _load_commands(self, stored_commands: Iterable[tuple[str, Any]]) -> Iterator[Command]:
-        """Yield the commands that can be parsed.  The controller requests the others again."""
+    def _load_commands(self, stored_commands: Iterable[tuple[str, Any]]) -> tuple[Command, ...]:
+        """Return the commands that can be parsed.  The controller requests the others again."""
+        commands = []
+        skipped = []
         for name, fields in stored_commands:
             try:
-                yield self._load(name, fields, self._commands[name])
+                commands.append(self._load(name, fields, self._commands[name]))
             except (KeyError, ValueError):
-                continue
+                skipped.append((name, fields))
+        if not skipped:
+            return tuple(commands)
+        incomplete = _IncompleteCommands(commands)
+        incomplete.skipped = skipped
+        return incomplete
 
     def _dump_commands(self, commands: Iterable[Command]) -> Iterator[tuple[str, Any]]:
         """Yield the class name and the JSON data of each command.
@@ -105,3 +121,31 @@ class RecordText:
             except ValueError:
                 if ordered:
                     raise
+
+
+def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
+    """Return whether a record with the commands `saved` can load with the commands `loaded`.
+
+    A command may be missing only if RecordText cannot write it, or has skipped it while reading.
+    """
+    missing = _difference(saved, loaded)
+    if _difference(loaded, saved) or any(command.order_key is not None for command in missing):
+        return False
+    missing_but_written = RecordText(Durable)._dump_commands(missing)
+    return _skipped(loaded) == [*_skipped(saved), *missing_but_written]
+
+
+def _skipped(commands: Sequence[Command]) -> list[tuple[str, Any]]:
+    """Return the entries that RecordText skipped when it read `commands`."""
+    return commands.skipped if isinstance(commands, _IncompleteCommands) else []
+
+
+def _difference(commands: Sequence[Command], others: Sequence[Command]) -> list[Command]:
+    """Return the commands that are not among `others`."""
+    return [command for command in commands if not any(_equal(command, other) for other in others)]
+
+
+def _equal(first: Command, second: Command) -> bool:
+    """Return whether two commands are equal.  Unlike with `==`, NaN equals NaN."""
+    # `asdict` adds the fields that a command hides from its `repr`.
+    return first == second or repr((first, asdict(first))) == repr((second, asdict(second)))

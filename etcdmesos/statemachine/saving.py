@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Generic, TypeVar
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from etcdmesos.errors import SaveConflict, SaveUnknown, StoreError
 from etcdmesos.statemachine.context import Saved
+from etcdmesos.statemachine.record_text import same_commands
 
 R = TypeVar("R")
 
@@ -77,7 +78,7 @@ class StoreView(Generic[R]):
                 return stored
             # The store compares versions, and the read has just updated the one it expects.  Our
             # save would now overwrite another process's record unnoticed, so compare the contents.
-            if _comparable(stored) not in map(_comparable, (*self.known, *self._uncertain)):
+            if not any(_same_record(stored, own) for own in (*self.known, *self._uncertain)):
                 return SaveConflict("another process has changed the record: restart this one")
             self._must_read = False
         error: StoreError | None = yield Save(record)
@@ -92,6 +93,9 @@ class StoreView(Generic[R]):
         return error
 
 
-def _comparable(record: object) -> object:
-    """Return the part of a record that every store preserves.  RecordText may omit commands."""
-    return evolve(record, under_way=()) if isinstance(record, Saved) else record
+def _same_record(loaded: object, own: object) -> bool:
+    """Return whether `loaded` is what the store returns if it holds `own`."""
+    if not (isinstance(loaded, Saved) and isinstance(own, Saved)):
+        return loaded == own
+    same_data = loaded.state == own.state and loaded.fields == own.fields
+    return same_data and same_commands(loaded.under_way, own.under_way)

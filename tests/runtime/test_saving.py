@@ -1,11 +1,14 @@
 """The runtime sends no command that the store does not back, and survives an uncertain save."""
 
 import asyncio
+import math
 from contextlib import suppress
+from copy import deepcopy
 from itertools import count, product
+from typing import Any
 
 import pytest
-from attrs import evolve
+from attrs import evolve, field, frozen
 
 from etcdmesos.errors import SaveConflict, SaveUnknown, StoreUnavailable
 from etcdmesos.statemachine.aio import AsyncRuntime
@@ -13,8 +16,9 @@ from etcdmesos.statemachine.context import Saved
 from etcdmesos.statemachine.loop import Loop
 from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.runtime import Runtime
-from etcdmesos.statemachine.saving import Save
+from etcdmesos.statemachine.saving import Read, Save, StoreView
 from etcdmesos.statemachine.step import (
+    Command,
     CommandDone,
     CommandFailed,
     DeleteRecord,
@@ -124,6 +128,54 @@ def test_the_record_of_another_process_is_never_overwritten(earlier, caplog):
     assert (store.record, len(rings)) == (FOREIGN, earlier.count("confirmed"))
     assert len(conflicts) > 5
     assert caplog.text.count("another process has changed the record") == 1
+
+
+@frozen
+class Play(Command):
+    tune: Any = field(repr=False)
+
+
+def through(text):
+    return lambda record: text.read(text.write(record))
+
+
+ROUND_TRIPS = pytest.mark.parametrize(
+    "round_trip",
+    [through(RecordText(bell.Bell, [Play])), through(TEXT), deepcopy],
+    ids=["known commands", "unknown commands", "own format"],
+)
+
+
+def playing(tunes):
+    return evolve(OLD, state="ringing", under_way=tuple(map(Play, tunes)))
+
+
+def is_conflict(uncertain, loaded):
+    """Return whether a save is refused if the store returns `loaded` after a lost response."""
+    view = StoreView()
+    view.confirm(OLD)
+    save = view.save(uncertain)
+    next(save)
+    with suppress(StopIteration):
+        save.send(SaveUnknown("timed out"))
+    retry = view.save(uncertain)
+    assert isinstance(next(retry), Read)
+    with suppress(StopIteration):
+        retry.send(loaded)
+    return "another process" in view.last_error
+
+
+@ROUND_TRIPS
+def test_a_record_that_differs_only_in_its_commands_is_a_conflict(round_trip):
+    for own, stored in product(["", "a", "b", "ab"], repeat=2):
+        assert is_conflict(playing(own), round_trip(playing(stored))) == (own != stored)
+
+
+@ROUND_TRIPS
+@pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
+def test_an_own_save_is_recognized_with_an_unusual_command(round_trip, tune):
+    own = playing(["a", tune])
+    assert not is_conflict(own, round_trip(own))
 
 
 def new_loop(step, model):
