@@ -28,6 +28,9 @@ from etcdmesos.statemachine.transcript import Transcript
 from etcdmesos.statemachine.triggers import outcome_trigger
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
+QUICK_SEARCH_STATES = 500
+"""The states in each round of the quick search, which runs if more than that need no fault."""
+
 
 @frozen(kw_only=True)
 class Counterexample:
@@ -62,12 +65,16 @@ class Exploration:
             return f"Counterexample, found after {self.states:,} states:\n{self.counterexample}"
         bounds = f"at most {self.faults} fault{'s' * (self.faults != 1)}"
         if self.seconds < math.inf:
-            bounds += f", in the first {self.seconds:g} s"
+            bounds += f", in the first {self.seconds:.10g} s"
         summary = f"no error in {self.states:,} states ({bounds})."
         if self.unreached:
             summary += f"  Never reached: {', '.join(self.unreached)}."
         if not self.complete:
-            summary += "  Lower `seconds` or `faults`, or raise `max_states`."
+            if self.seconds == math.inf:
+                summary += "  Set `seconds` if a timer repeats, lower `faults`,"
+            else:
+                summary += "  Lower `seconds` or `faults`,"
+            summary += " or raise `max_states`."
         verdict = "Complete" if self.complete else "Incomplete"
         return f"{verdict}: {summary}\n{self.coverage}".rstrip()
 
@@ -87,7 +94,7 @@ def explore(
 ) -> Exploration:
     """Try every order of events, outcomes, timers and faults.
 
-    The counterexample is the shortest of those with the fewest faults.
+    The counterexample is the shortest of those with the fewest faults, among the states searched.
 
     Each of `events` occurs at most once in a run.  A run has at most `faults` faults, which include
     crashes if `crashes` is true.  The default is one fault.  If that fault loses a command's
@@ -111,10 +118,9 @@ def explore(
         failed_retry=faults is None,
         crashes=crashes,
         seconds=seconds,
-        max_states=max_states,
     )
     root = Process(tuple(events), bounds)
-    search = _Search(root)
+    search = _Search(root, max_states)
     coverage = root._coverage
     if (counterexample := search.run()) is None:
         coverage.log("explore")
@@ -138,7 +144,6 @@ class _Bounds:
     """Whether the command after a lost response may fail in addition to `faults`."""
     crashes: bool
     seconds: float
-    max_states: int
 
     @property
     def shortest_downtime(self) -> float:
@@ -292,7 +297,29 @@ class _Process(VirtualProcess):
         return next(self._planned_save_faults, None)
 
 
-_Path = tuple[_Move, ...]
+@frozen(eq=False, repr=False)
+class _Path:
+    """The moves since the start, as a linked list.
+
+    A repeating timer makes paths of thousands of moves, whose copies would take gigabytes.
+    """
+
+    last: _Move
+    earlier: _Path | None = None
+    length: int = 1
+
+    def then(self, move: _Move) -> _Path:
+        """Return this path with one more move."""
+        return _Path(move, self, self.length + 1)
+
+    def moves(self) -> list[_Move]:
+        """Return the moves from the first to the last."""
+        moves = []
+        path: _Path | None = self
+        while path is not None:
+            moves.append(path.last)
+            path = path.earlier
+        return moves[::-1]
 
 
 class _Search:
@@ -301,10 +328,11 @@ class _Search:
     The first error therefore has the fewest faults, and a state needs no second visit.
     """
 
-    def __init__(self, root: _Process) -> None:
+    def __init__(self, root: _Process, max_states: int) -> None:
         self.exhausted = True
         self.largest_round = 0
         self._root = root
+        self._max_states = max_states
         self._number = Numbering()
         self._rounds: dict[tuple[int, float], list[tuple[int, int, _Process, _Path]]] = {}
         """The moves that remain to be tried, by (number of faults, total downtime).  Each heap
@@ -322,7 +350,7 @@ class _Search:
         round with the fewest faults is searched first, so that the reported error is the simplest.
         Searching one round adds paths with more faults to later rounds.
         """
-        self._enqueue(self._root, (_Move(_Process._start),))
+        self._enqueue(self._root, _Path(_Move(_Process._start)))
         while self._rounds:
             faults_and_downtime = min(self._rounds)
             if counterexample := self._search_round(self._rounds[faults_and_downtime]):
@@ -335,9 +363,9 @@ class _Search:
 
         `before` is the process before the path's last move.
         """
-        faults = (*before.faults, *path[-1].faults)
+        faults = (*before.faults, *path.last.faults)
         faults_and_downtime = (len(faults), sum(fault.downtime for fault in faults))
-        entry = (len(path), next(self._tie_breaker), before, path)
+        entry = (path.length, next(self._tie_breaker), before, path)
         heapq.heappush(self._rounds.setdefault(faults_and_downtime, []), entry)
 
     def _search_round(self, heap: list[tuple[int, int, _Process, _Path]]) -> Counterexample | None:
@@ -350,7 +378,7 @@ class _Search:
             _, _, before, path = heapq.heappop(heap)
             after = before.fork()
             try:
-                after.apply(path[-1])
+                after.apply(path.last)
             except Exception as error:
                 return self._replay(path, error)
             self._enqueue_save_faults(before, after, path)
@@ -360,25 +388,31 @@ class _Search:
                 visited_with_failing_retry = self._visited[identity]
                 if visited_with_failing_retry or not after.retry_may_fail:
                     continue
-            if len(states) >= after.bounds.max_states:
+            if len(states) >= self._max_states:
                 self.exhausted = False
                 break
+            if len(states) == QUICK_SEARCH_STATES and not after.faults:
+                # With a repeating timer, the round without faults never runs out of states.  Try
+                # the start of every round now, so that a bug in the first period is found quickly.
+                counterexample = _Search(self._root, QUICK_SEARCH_STATES).run()
+                if counterexample is not None:
+                    return counterexample
             self._visited[identity] = after.retry_may_fail
             states.setdefault(identity, (after, path))
             self.largest_round = max(self.largest_round, len(states))
             for move in after.moves():
-                self._enqueue(after, (*path, move))
+                self._enqueue(after, path.then(move))
         return self._check_states(states)
 
     def _enqueue_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
         """Queue variants of `path` in which one save during its last move gets a fault."""
-        *earlier, move = path
+        move = path.last
         # `move.saves` plans the fault of each of the move's first saves, with None for a success.
         unplanned_saves = after.saves - len(move.saves)
         for successful_saves in range(unplanned_saves):
             for fault in filter(after.allows, SAVE_FAULTS):
                 saves = (*move.saves, *[None] * successful_saves, fault)
-                self._enqueue(before, (*earlier, evolve(move, saves=saves)))
+                self._enqueue(before, evolve(path, last=evolve(move, saves=saves)))
 
     def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
         """Check that no state was changed in place, and that the controller settles from each."""
@@ -391,7 +425,7 @@ class _Search:
                 if identity not in self._known_to_settle:
                     self._settle(process.fork())
             except Exception as error:
-                return self._replay((*path, _Move(_Process._settle)), error)
+                return self._replay(path.then(_Move(_Process._settle)), error)
         return None
 
     def _settle(self, process: _Process) -> None:
@@ -414,6 +448,6 @@ class _Search:
         """Run `path` again from the start, to get a transcript of the steps that cause `error`."""
         process = self._root.fork()
         with suppress(Exception):  # the same error
-            for move in path:
+            for move in path.moves():
                 process.apply(move)
         return Counterexample(steps=process._transcript.steps, error=error)

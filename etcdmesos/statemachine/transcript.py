@@ -24,7 +24,7 @@ class Transcript:
         texts = []
         for number, (now, lines) in enumerate(self._steps, 1):
             body = f"\n{indent}".join(" ".join(map(str, words)) for words in lines)
-            texts.append(f"{number:3}. {now:4g} s  {body}")
+            texts.append(f"{number:3}. {now:4.10g} s  {body}")
         return tuple(texts)
 
     def __len__(self) -> int:
