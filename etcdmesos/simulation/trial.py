@@ -1,4 +1,4 @@
-"""Years of failures for any controller: a world around it, of which you write what is yours.
+"""Simulates failures around any controller.  You write only what is specific to your system.
 
     class Databases(Trial):
         controller, start = controller, start
@@ -7,20 +7,21 @@
 
     simulate(Databases, seeds=range(1000))
 
-docs/library/simulation.md has a whole one.
+docs/library/simulation.md has a complete example.
 """
 
 from __future__ import annotations
 
 import warnings
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from random import Random
 from typing import Any, ClassVar, TypeVar
 
 from attrs import frozen
 
 from etcdmesos.simulation.accidents import ACCIDENTS, Fault
+from etcdmesos.simulation.clock import Timer
 from etcdmesos.simulation.hosts import Supervised
 from etcdmesos.simulation.judging import Fact, Judge, Oracle, Verdict, Violation, not_run
 from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
@@ -49,6 +50,14 @@ HAPPENINGS_WITHIN = 600.0
 """Seconds after the last fault for which a run waits for its job and its outside events."""
 UNDISTURBED = 0.2
 """The share of runs without timed faults and outside events, which could wake a hung controller."""
+LONG_SLEEP = 600.0
+"""A controller sleeps if its timer is more than this many seconds away."""
+FEWEST_SLEEPS = 3
+MOST_SLEEPS = 100
+SLEEP_FOR = 90 * 86_400.0
+"""Within those two limits, a run skips sleeps until this many seconds have passed."""
+CALLS_PER_SLEEP = 1000
+"""A world that makes more calls during a sleep is not idle, and would take too long to run."""
 
 F = TypeVar("F", bound=Callable[..., Verdict])
 
@@ -164,7 +173,6 @@ class Trial(VirtualWorld):
             self._run_faults_and_settle()
 
     def _run_faults_and_settle(self) -> None:
-        kinds = {kind.name: kind for kind in self.faults}
         self.program.slowest = self.apart("slowest").choice(SLOWEST_COMMANDS)
         self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
@@ -174,19 +182,95 @@ class Trial(VirtualWorld):
         if undisturbed:
             self._wait(lambda: self.program.has_moved and self._has_settled(), HAPPENINGS_WITHIN)
         if not (undisturbed and self.program.has_moved):
-            break_down(self, draw(self.apart("swarm"), list(kinds)), kinds)
+            self._inject_timed_faults(self.apart("swarm"))
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
         self._wait(lambda: not events.possible(), HAPPENINGS_WITHIN)
         if random.random() < 0.7:  # the other runs test `settles_within` on an unfinished job
             self._wait(self._has_settled, HAPPENINGS_WITHIN)
+            self._wake_with_faults(events, undisturbed=undisturbed)
         self.heal()
+        self._require_settling("the last fault")
+        for _ in self._skip_sleeps(early_by=0.0):
+            self._require_settling("a long sleep")
+        self.see(Settled())
+        self._require_timer()
+
+    def _inject_timed_faults(self, random: Random) -> None:
+        kinds = {kind.name: kind for kind in self.faults}
+        break_down(self, draw(random, list(kinds)), kinds)
+
+    def _wake_with_faults(self, events: _OutsideEvents, *, undisturbed: bool) -> None:
+        """Inject faults into the work that follows long timers, such as a monthly renewal."""
+        random = self.apart("sleeps")
+        early_by = random.uniform(0.0, 10.0)  # so that a fault can start before the timer fires
+        events.stop()
+        for number in self._skip_sleeps(early_by):
+            if number < FEWEST_SLEEPS:
+                self.program.reset_fault_limits()
+                if not undisturbed:
+                    events.start()
+                    self._inject_timed_faults(random)
+                    events.stop()
+            self.run(early_by + LOOKS_EVERY)
+            self._wait(lambda: self._sleep_seconds() > 0, HAPPENINGS_WITHIN)
+
+    def _skip_sleeps(self, early_by: float) -> Iterator[int]:
+        """Advance to `early_by` seconds before the end of each sleep, and yield its number."""
+        until = self.clock.now + SLEEP_FOR
+        for number in range(MOST_SLEEPS):
+            seconds = self._sleep_seconds()
+            if not seconds or (number >= FEWEST_SLEEPS and self.clock.now >= until):
+                return
+            was_idle = self._run_if_idle(seconds - early_by)
+            yield number  # in both cases, the controller may have new work
+            if not was_idle:
+                return
+
+    def _sleep_seconds(self) -> float:
+        """Return for how long the controller sleeps, or 0 if there is no sleep to skip."""
+        seconds = self.program.seconds_to_timer or 0.0
+        if seconds <= LONG_SLEEP:
+            return 0.0
+        # A long timer must not rescue a controller that is stuck in the middle of its job.
+        return seconds if seconds <= self.settles_within or self._has_settled() else 0.0
+
+    def _run_if_idle(self, seconds: float) -> bool:
+        """Let `seconds` pass.  Stop early and return False if too much happens meanwhile."""
+        until = self.clock.now + seconds
+        for _ in range(CALLS_PER_SLEEP):
+            self.clock.run_until(self._next_call(until))
+            if self.clock.now >= until:
+                return True
+        return False
+
+    def _next_call(self, latest: float) -> float:
+        """Return when the next thing happens in this world, or `latest` if that is earlier."""
+        due = self.clock.next_time()
+        return latest if due is None else min(due, latest)
+
+    def _require_settling(self, since: str) -> None:
+        """Wait until the controller has settled.  Raises Violation after `settles_within`."""
         self.run(LOOKS_EVERY)  # a process that was paused still has events in its queue
         self._wait(self._is_finished, self.settles_within)
-        if not self._has_settled():
-            state = getattr(self.model, "phase", "not running")
-            said = f"{state} {self.settles_within:g} s after the last fault"
-            raise Violation("Once faults stop, it settles.", "it_settles", said)
-        self.see(Settled())
+        if self._has_settled():
+            return
+        state = getattr(self.model, "phase", "not running")
+        message = f"{state} {self.settles_within:.10g} s after {since}"
+        if (seconds := self.program.seconds_to_timer or 0.0) > LONG_SLEEP:
+            message += f", and its timer fires in {seconds:.0f} s"
+            message += ": if that is intended, raise `settles_within`"
+        raise Violation("Once faults stop, it settles.", "it_settles", message)
+
+    def _require_timer(self) -> None:
+        """Raise Violation if the controller has work to do later, and nothing will wake it."""
+        if not self.program.commands_without_timer():
+            return
+        self.run(LONG_SLEEP)  # timeouts and the ends of faults are still scheduled
+        commands = self.program.commands_without_timer()
+        if commands and self.clock.next_time() is None:
+            problem = f"while {self.model.phase}, {commands[0]} is due later, but no timer is set"
+            message = f"{problem}: call `wake_by` in a `reconcile` action"
+            raise Violation("It wakes up when work is due.", "it_wakes", message)
 
     def _is_finished(self) -> bool:
         """A controller that has done nothing so far may be waiting to retry its first command."""
@@ -198,7 +282,9 @@ class Trial(VirtualWorld):
     def _wait(self, condition: Callable[[], bool], timeout: float) -> None:
         until = self.clock.now + timeout
         while not condition() and self.clock.now <= until:
-            self.run(LOOKS_EVERY)
+            # Cross idle time in several steps, because the condition may read the clock.
+            idle_seconds = self._next_call(until) - self.clock.now
+            self.run(idle_seconds / 2 if idle_seconds > 2 * LONG_SLEEP else LOOKS_EVERY)
 
     def _required_environment(self) -> Environment:
         if type(self).make_environment is None:
@@ -215,7 +301,8 @@ class _OutsideEvents:
         self._left = happenings(world.program.environment)
         self._omitted = {name for name in self._left if random.random() < omitted_share}
         world.program.on_new_state = self._race
-        self._plan()
+        self._timers: tuple[Timer, ...] = ()
+        self.start()
 
     def possible(self) -> list[str]:
         """The methods that may be called now.  A controller without work may need any of them."""
@@ -227,11 +314,19 @@ class _OutsideEvents:
             if self._random.random() < 0.35:
                 self._world.clock.call_after(self._random.uniform(0.0, 0.01), self._happen, [name])
 
-    def _plan(self) -> None:
+    def start(self) -> None:
+        """Call the methods at random times, until `stop` or the end of all faults."""
         if not self._world.healed:
             pause = self._random.expovariate(1 / self._random.choice(BETWEEN_HAPPENINGS))
-            self._world.clock.call_after(pause, self._happen, self._left)
-            self._world.clock.call_after(pause, self._plan)
+            self._timers = (
+                self._world.clock.call_after(pause, self._happen, self._left),
+                self._world.clock.call_after(pause, self.start),
+            )
+
+    def stop(self) -> None:
+        """Call the methods only after changes of state, so that the world can become idle."""
+        for timer in self._timers:
+            timer.cancel()
 
     def _happen(self, candidates: Collection[str]) -> None:
         names = [name for name in self.possible() if name in candidates]

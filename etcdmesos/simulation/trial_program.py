@@ -52,6 +52,7 @@ from etcdmesos.statemachine.step import (
     CommandUnknown,
     Event,
     Step,
+    TimerFired,
 )
 
 if TYPE_CHECKING:
@@ -62,6 +63,8 @@ CALL_SECONDS = 5.0
 """The timeout of a command."""
 FAULTS_PER_CALL = 3
 """In one run, for each state and class of command.  Otherwise, they would drown a polling job."""
+NEVER = 20 * 365 * 86_400.0
+"""A timer that is this many seconds away counts as no timer."""
 
 
 @frozen(kw_only=True)
@@ -125,6 +128,27 @@ class Program(Supervised[Any, Any]):
         self._first_state = self._state = ""
         """The first state of the run, and the last one that was saved."""
         self._has_sent = self.has_moved = False
+        self._wake_at: float | None = None
+
+    @property
+    def seconds_to_timer(self) -> float | None:
+        """Return the seconds until the controller's timer fires, or None if it has no timer."""
+        if not self.running or self._wake_at is None:
+            return None
+        seconds = self._wake_at - self.now
+        return seconds if seconds < NEVER else None
+
+    def commands_without_timer(self) -> list[Command]:
+        """Return the commands that time alone makes due, if the controller has set no timer."""
+        if not self.running or self.seconds_to_timer is not None:
+            return []
+        step = partial(self._world.controller.without_invariants().step, self.model, TimerFired())
+        try:
+            due_now = {type(command) for command in step(self.now).commands}
+            due_later = step(self.now + NEVER).commands
+        except Exception:
+            return []  # these steps are not part of the run, so their errors prove nothing
+        return [command for command in due_later if type(command) not in due_now]
 
     @property
     def busy(self) -> bool:
@@ -229,6 +253,7 @@ class Program(Supervised[Any, Any]):
         if world.trace.on and step.model.phase != model.phase:
             self._say(f"{model.phase} -> {step.model.phase}, after {event}")
         world.see(Stepped(event=event, before=model, step=step))
+        self._wake_at = step.wake_at
         self._unsaved.append(event)
         if step.save is None and getattr(step.model, "save_at", None) is None:
             self.record_is_current()
@@ -264,6 +289,10 @@ class Program(Supervised[Any, Any]):
         self._say(f"asks  {command}")
 
     # Faults of single commands and saves
+
+    def reset_fault_limits(self) -> None:
+        """Allow FAULTS_PER_CALL more faults for each state and class of command."""
+        self._faults_drawn.clear()
 
     def draw_fault(self, command: Command | None) -> CallFault | None:
         """Draw the fault of a command, or of a save for None."""
