@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import os
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -27,7 +28,7 @@ from etcdmesos.simulation.survival.report import (
 from etcdmesos.units import duration
 
 from . import flags as f
-from .logs import say
+from .logs import complain, say
 from .settings import FlagValues
 from .table import table
 
@@ -50,6 +51,8 @@ def run(values: FlagValues) -> int:
     if values["seed"] is not None:
         return _replay(config, values)
     seeds = values["seeds"] if "seeds" in values.settings else SEEDS
+    if sys.stderr.isatty():
+        complain("Simulating.  A whole report takes about a minute.")
     rows = survival_report(
         config,
         agents=values["agents"],

@@ -3,23 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import Any
-
-from attrs import asdict
 
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.statemachine.context import Durable, Saved
+from etcdmesos.statemachine.loaded_commands import Entry, LoadedCommands
 from etcdmesos.statemachine.record_converter import new_converter
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import Command
-
-
-class _IncompleteCommands(tuple[Command, ...]):
-    """The commands of a loaded record whose text has further commands that cannot be parsed."""
-
-    skipped: list[tuple[str, Any]]
-    """The class name and the JSON data of each of those."""
 
 
 class RecordText:
@@ -99,11 +91,9 @@ class RecordText:
                 commands.append(self._load(name, fields, self._commands[name]))
             except (KeyError, ValueError):
                 skipped.append((name, fields))
-        if not skipped:
-            return tuple(commands)
-        incomplete = _IncompleteCommands(commands)
-        incomplete.skipped = skipped
-        return incomplete
+        loaded = LoadedCommands(commands)
+        loaded.skipped, loaded.dump = skipped, _written_entries
+        return loaded
 
     def _dump_commands(self, commands: Iterable[Command]) -> Iterator[tuple[str, Any]]:
         """Yield the class name and the JSON data of each command.
@@ -123,29 +113,6 @@ class RecordText:
                     raise
 
 
-def same_commands(loaded: Sequence[Command], saved: Sequence[Command]) -> bool:
-    """Return whether a record with the commands `saved` can load with the commands `loaded`.
-
-    A command may be missing only if RecordText cannot write it, or has skipped it while reading.
-    """
-    missing = _difference(saved, loaded)
-    if _difference(loaded, saved) or any(command.order_key is not None for command in missing):
-        return False
-    missing_but_written = RecordText(Durable)._dump_commands(missing)
-    return _skipped(loaded) == [*_skipped(saved), *missing_but_written]
-
-
-def _skipped(commands: Sequence[Command]) -> list[tuple[str, Any]]:
-    """Return the entries that RecordText skipped when it read `commands`."""
-    return commands.skipped if isinstance(commands, _IncompleteCommands) else []
-
-
-def _difference(commands: Sequence[Command], others: Sequence[Command]) -> list[Command]:
-    """Return the commands that are not among `others`."""
-    return [command for command in commands if not any(_equal(command, other) for other in others)]
-
-
-def _equal(first: Command, second: Command) -> bool:
-    """Return whether two commands are equal.  Unlike with `==`, NaN equals NaN."""
-    # `asdict` adds the fields that a command hides from its `repr`.
-    return first == second or repr((first, asdict(first))) == repr((second, asdict(second)))
+def _written_entries(commands: Iterable[Command]) -> Iterator[Entry]:
+    """Yield what any RecordText writes for `commands`.  Unlike its method, this can be pickled."""
+    return RecordText(Durable)._dump_commands(commands)

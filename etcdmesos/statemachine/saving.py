@@ -9,7 +9,7 @@ from attrs import frozen
 
 from etcdmesos.errors import SaveConflict, SaveUnknown, StoreError
 from etcdmesos.statemachine.context import Saved
-from etcdmesos.statemachine.record_text import same_commands
+from etcdmesos.statemachine.loaded_commands import same_commands
 
 R = TypeVar("R")
 

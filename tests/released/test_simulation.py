@@ -1,4 +1,4 @@
-"""Years of failures with a fault and an oracle of one's own, as the docs of a release show them."""
+"""A simulation with a fault and an oracle of one's own, as the docs of a release show them."""
 
 import subprocess
 import sys
