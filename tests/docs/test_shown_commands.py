@@ -7,7 +7,7 @@ from functools import cache
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from etcdmesos.cli import ctl, local
+from etcdmesos.cli import ctl, local, sim
 from etcdmesos.cli.flags import boolean
 from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.statemachine.strict_yaml import load
@@ -21,6 +21,7 @@ from tests.docs.test_links import PAGES, ROOT
 FILES = [*PAGES, ROOT / "docs/alerts.yaml", ROOT / "etcdmesos/cluster/status/advice.yaml"]
 FLAGS = {name.removeprefix("etcd-mesos-"): flags for name, _, flags in PROGRAMS}
 FLAGS["local"] += local.PASSED_ON
+FLAGS["sim"] += sim.SCHEDULER_FLAGS
 COMMANDS = {command.name: command for command in ctl.COMMANDS}
 CTL_FLAGS = [*ctl.FLAGS, *(flag for command in ctl.COMMANDS for flag in command.own_flags())]
 ALL_FLAGS = [*CTL_FLAGS, *(flag for flags in FLAGS.values() for flag in flags)]
