@@ -12,25 +12,29 @@ import signal
 import sys
 import time
 
+_KILL_TIMEOUT_SECONDS = 30.0
+"""A process that waits for a broken disk may never exit."""
 
-def _stat(pid: int) -> tuple[int, int, int, str] | None:
-    """Parent, process group, session and state of a process."""
+
+def _stat(pid: int) -> tuple[int, int, int] | None:
+    """Return a process's parent, group and session, or None if all its threads have exited."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             fields = file.read().rpartition(b")")[2].split()
     except OSError:
         return None
-    return int(fields[1]), int(fields[2]), int(fields[3]), fields[0].decode()
+    # The state is the main thread's.  Another thread of a killed etcd may still be in fsync, and
+    # keeps the ports and file locks until that returns.
+    is_zombie = fields[0] == b"Z"
+    thread_count = int(fields[17])
+    if is_zombie and thread_count <= 1:
+        return None
+    return int(fields[1]), int(fields[2]), int(fields[3])
 
 
-def _processes() -> dict[int, tuple[int, int, int, str]]:
-    table = {}
-    for name in os.listdir("/proc"):
-        if name.isdigit():
-            found = _stat(int(name))
-            if found is not None and found[3] != "Z":
-                table[int(name)] = found
-    return table
+def _processes() -> dict[int, tuple[int, int, int]]:
+    pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
+    return {pid: stat for pid in pids if (stat := _stat(pid))}
 
 
 def members(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
@@ -55,7 +59,7 @@ def members(leaders: set[int], marks: tuple[str, ...] = ()) -> set[int]:
         sessions -= {own_session, 0}
         more = {
             pid
-            for pid, (parent, group, session, _) in table.items()
+            for pid, (parent, group, session) in table.items()
             if parent in found or group in groups or session in sessions
         }
         if more <= found:
@@ -79,12 +83,16 @@ def _ours(name: bytes) -> bool:
 
 
 def kill(leaders: set[int], marks: tuple[str, ...] = ()) -> None:
-    """SIGKILL the containers; again until none is left, because a process may fork meanwhile."""
-    for _ in range(100):
-        found = members(leaders, marks)
-        if not found:
+    """Kill the containers with SIGKILL, and wait until their processes have exited."""
+    deadline = time.monotonic() + _KILL_TIMEOUT_SECONDS
+    remaining: set[int] = set()
+    while time.monotonic() < deadline:
+        # Search again, because a process may have forked.  Follow the killed ones by their IDs:
+        # an exiting process loses its environment, and so its mark, before it closes its ports.
+        remaining = members(leaders | remaining, marks)
+        if not remaining:
             return
-        for pid in found:
+        for pid in remaining:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         time.sleep(0.001)

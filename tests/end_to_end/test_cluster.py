@@ -55,11 +55,12 @@ def test_a_gang_becomes_a_healthy_cluster(
         assert len({member["slaveID"] for member in said_of["members"]}) == size
         assert all(member["version"] == version for member in said_of["members"])
         assert daemon.end(signal.SIGINT) == 0
-    assert processes_below(tmp_path) == []
-    ports = [(m["host"], m["clientPort"]) for m in said_of["members"]]
-    for address in [*ports, tuple(admin.split(":"))]:
-        with socket.socket() as probe:
-            assert probe.connect_ex((address[0], int(address[1]))) != 0
+        # Check now: after this block, another test may take the same ports.
+        assert processes_below(tmp_path) == []
+        ports = [(m["host"], m["clientPort"]) for m in said_of["members"]]
+        for address in [*ports, tuple(admin.split(":"))]:
+            with socket.socket() as probe:
+                assert probe.connect_ex((address[0], int(address[1]))) != 0
 
 
 def test_the_daemons_started_one_by_one_work_the_same_way(tmp_path: Path) -> None:
