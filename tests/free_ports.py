@@ -34,8 +34,8 @@ def block_of_ports() -> Iterator[int]:
     """
     for first in random.sample(_OFFERED, len(_OFFERED)):
         with socket.socket() as token:
-            if _take(token, first) and all(
-                _is_free(f"127.0.0.{11 + n}", first + 100 * n) for n in range(10)
+            if _take(token, first) and not any(
+                is_listening(f"127.0.0.{11 + n}", first + 100 * n) for n in range(10)
             ):
                 yield first
                 return
@@ -75,6 +75,7 @@ def _can_be_bound(port: int) -> bool:
         return True
 
 
-def _is_free(host: str, port: int) -> bool:
+def is_listening(host: str, port: int) -> bool:
+    """Return whether a server accepts connections at this address."""
     with socket.socket() as probe:
-        return probe.connect_ex((host, port)) != 0
+        return probe.connect_ex((host, port)) == 0

@@ -1,13 +1,12 @@
 """Killing a container waits until its processes have released their ports."""
 
-import socket
 import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.local_mesos import process_tree
-from tests.free_ports import free_port
+from tests.free_ports import free_port, is_listening
 from tests.waiting import until
 
 SERVER = """
@@ -38,16 +37,11 @@ def server(sandbox, port):
             process.kill()
 
 
-def is_listening(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 def test_kill_waits_for_a_process_that_it_found_by_its_sandbox(tmp_path):
     port = free_port()
     with server(tmp_path / "sandbox", port):
         process_tree.kill(set(), marks=(f"{tmp_path}/",))
-        assert not is_listening(port)
+        assert not is_listening("127.0.0.1", port)
 
 
 def test_kill_waits_for_threads_that_outlive_the_main_thread(tmp_path):
@@ -56,6 +50,6 @@ def test_kill_waits_for_threads_that_outlive_the_main_thread(tmp_path):
         process.stdin.close()
         status = Path(f"/proc/{process.pid}/status")
         until(lambda: "zombie" in status.read_text(), "the main thread has exited")
-        assert is_listening(port)
+        assert is_listening("127.0.0.1", port)
         process_tree.kill({process.pid})
-        assert not is_listening(port)
+        assert not is_listening("127.0.0.1", port)

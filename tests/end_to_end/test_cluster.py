@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import socket
 import subprocess
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from tests.end_to_end.stand import (
     stats,
     until,
 )
+from tests.free_ports import is_listening
 from tests.real_etcd import binary
 
 
@@ -58,9 +58,8 @@ def test_a_gang_becomes_a_healthy_cluster(
         # Check now: after this block, another test may take the same ports.
         assert processes_below(tmp_path) == []
         ports = [(m["host"], m["clientPort"]) for m in said_of["members"]]
-        for address in [*ports, tuple(admin.split(":"))]:
-            with socket.socket() as probe:
-                assert probe.connect_ex((address[0], int(address[1]))) != 0
+        for host, port in [*ports, tuple(admin.split(":"))]:
+            assert not is_listening(host, int(port))
 
 
 def test_the_daemons_started_one_by_one_work_the_same_way(tmp_path: Path) -> None:

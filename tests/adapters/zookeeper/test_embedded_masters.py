@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.client
 import json
 import queue
-import socket
 import threading
 import time
 import uuid
@@ -23,6 +22,7 @@ from etcdmesos.cluster.state.events import Disconnected, Event, OffersReceived, 
 from etcdmesos.local_mesos.embedded import running
 from tests import real_zookeeper
 from tests.embedded.scheduler import get_json
+from tests.free_ports import is_listening
 from tests.waiting import TimedOut, until
 
 pytestmark = pytest.mark.real
@@ -166,8 +166,7 @@ def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: 
 
 def refuses(address: str) -> bool:
     host, port = address.split(":")
-    with socket.socket() as probe:
-        return probe.connect_ex((host, int(port))) != 0
+    return not is_listening(host, int(port))
 
 
 def test_masters_of_another_process_are_not_joined(tmp_path: Path) -> None:
