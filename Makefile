@@ -28,7 +28,8 @@ PYTEST_FLAGS ?=
 TEST_JOBS ?= auto
 
 # For `make quick`: the core, the scripts, some seeds, a cluster that loses a member.
-QUICK := tests/charts tests/runtime tests/cluster/test_scripts.py tests/executor/test_stories.py \
+QUICK := tests/statemachine/charts tests/statemachine/runtime tests/protocol \
+	tests/cluster/test_scripts.py tests/executor/test_stories.py \
 	tests/simulation/test_schedules.py \
 	tests/end_to_end/test_healing.py::test_an_executor_killed
 
@@ -174,7 +175,7 @@ statecharts: $(VENV) ## regenerate the pages for the charts, the invariants and 
 
 .PHONY: screenshots
 screenshots: programs mesos run-executables ## regenerate docs/dashboard.png and the `status` example in README.md
-	@.venv/bin/python -m tests.screenshots "$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION))/etcd"
+	@.venv/bin/python -m tests.support.screenshots "$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION))/etcd"
 
 .PHONY: released-names
 released-names: $(VENV) ## update the aliases for released module names after you move or merge modules

@@ -30,7 +30,7 @@ from disruption_clusters import SIZE, Cluster, both_clusters
 from disruption_writers import WINDOW_SECONDS, Writers, writing
 
 from tests.chaos import apart
-from tests.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
+from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
 
 COLUMNS = (
     "event",

@@ -28,7 +28,7 @@ from tests.chaos.hosts import machines
 from tests.end_to_end import schedulers
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.stand import etcd_process
-from tests.free_ports import free_port
+from tests.support.free_ports import free_port
 
 SIZE = 3
 HOSTS = 5

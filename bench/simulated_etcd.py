@@ -14,10 +14,10 @@ from collections.abc import Callable
 from random import Random
 from typing import TypeAlias
 
-from etcdmesos.simulation.clock import Clock
-from etcdmesos.simulation.etcd import EtcdClient, EtcdOptions, EtcdProcess, EtcdWorld
-from etcdmesos.simulation.hosts import Hosts
-from etcdmesos.simulation.network import Network
+from etcdmesos.simulation.engine.clock import Clock
+from etcdmesos.simulation.engine.hosts import Hosts
+from etcdmesos.simulation.engine.network import Network
+from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdOptions, EtcdProcess, EtcdWorld
 
 VERSION = "3.5.30"
 SIZE = 3

@@ -17,11 +17,11 @@ from attrs import evolve
 from etcdmesos.cluster.state.settings import MAX_CLUSTER_SIZE
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.simulation import planted, schedule, sweep
+from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.swarm import draw
-from etcdmesos.simulation.workers import parallel_map
 
 from . import scheduler_flags, sim_report
 from .flags import Flag, boolean, group, minutes, parse, text, whole_number

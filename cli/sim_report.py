@@ -13,7 +13,7 @@ from attrs import asdict, evolve
 
 from etcdmesos.config.scheduler import DEFAULT_SIZE, SchedulerConfig
 from etcdmesos.errors import BadUsage
-from etcdmesos.simulation.configuration import MASTER, not_simulated
+from etcdmesos.simulation.simulated.scheduler.configuration import MASTER, not_simulated
 from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
 from etcdmesos.simulation.survival.report import (

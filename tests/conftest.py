@@ -19,9 +19,9 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
-from tests import parallel
+from tests.support import parallel
 
-pytest_plugins = ["tests.fetching", "tests.flaky", "tests.suites"]
+pytest_plugins = ["tests.support.fetching", "tests.support.flaky", "tests.support.suites"]
 # `make test-apps` runs this folder by name.
 collect_ignore = ["apps"]
 
@@ -74,7 +74,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     cores, memory = parallel.machine()
     workers = parallel.workers_for(cores, memory)
     # Only one test of the core suite waits for real processes.
-    core = config.pluginmanager.getplugin("tests.suites").selected(config) == "core"
+    core = config.pluginmanager.getplugin("tests.support.suites").selected(config) == "core"
     return min(workers, cores + 1) if core else workers
 
 

@@ -1,5 +1,13 @@
-"""A seeded, virtual world in which the real controller can be put through failures.
+"""Runs the real controllers through failures in a virtual world.  One seed gives one trace.
 
-`clock`, `network` and `hosts` are the ground; `etcd` is a simulated etcd that stands on it.
-Everything is deterministic: one seed, one trace.
+The modules in this folder are the public interface (docs/library/names.md).  The packages are:
+
+    engine      virtual time, the network and hosts
+    simulated   etcd, Mesos, ZooKeeper, the backup target, users, and the controllers' processes
+    faults      the failures that can be injected
+    planted     bugs that are injected into the controllers, to prove that the oracles find them
+    observers   turn what happens into facts
+    oracles     judge the facts
+    sweep       injects each fault at each step of each operation
+    survival    reports what a configuration survives
 """

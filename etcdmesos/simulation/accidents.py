@@ -12,7 +12,7 @@ from typing import Any, ClassVar, TypeVar
 
 from attrs import frozen
 
-from etcdmesos.simulation.network import Message
+from etcdmesos.simulation.engine.network import Message
 
 __all__ = ["ACCIDENTS", "Fault", "chosen"]
 

@@ -25,12 +25,17 @@ from etcdmesos.executor.controller import Controller as ExecutorController
 from etcdmesos.executor.model import ExecutorRecord
 from etcdmesos.executor.model import Model as ExecutorModel
 from etcdmesos.locator.finder import Finder
-from etcdmesos.simulation.configuration import MASTER, TARGET, agent_for, simulated_settings
-from etcdmesos.simulation.etcd import EtcdClient
+from etcdmesos.simulation.engine.virtual_world import Course
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.judging import ImpossibleWorld
-from etcdmesos.simulation.mesos.options import AgentSpec, zone_name
-from etcdmesos.simulation.virtual_world import Course
+from etcdmesos.simulation.simulated.etcd import EtcdClient
+from etcdmesos.simulation.simulated.mesos.options import AgentSpec, zone_name
+from etcdmesos.simulation.simulated.scheduler.configuration import (
+    MASTER,
+    TARGET,
+    agent_for,
+    simulated_settings,
+)
 from etcdmesos.statemachine.step import Event, Step
 
 __all__ = ["Cores", "Options", "real_cores"]

@@ -18,6 +18,7 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.engine.virtual_world import PICKS, break_down
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.judging import not_run
@@ -25,7 +26,6 @@ from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.oracles.change_log import unstored
 from etcdmesos.simulation.oracles.corruption import unrepaired
 from etcdmesos.simulation.oracles.writes import unfinished
-from etcdmesos.simulation.virtual_world import PICKS, break_down
 from etcdmesos.simulation.world import World
 
 __all__ = ["Outcome", "Report", "healthy", "judged", "run", "settle", "uninstall"]

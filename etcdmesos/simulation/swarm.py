@@ -9,9 +9,9 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.state.settings import ReseedPolicy
+from etcdmesos.simulation.engine.virtual_world import LASTING, OFTEN, PAUSES, mix
 from etcdmesos.simulation.faults import recoveries, registered
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.virtual_world import LASTING, OFTEN, PAUSES, mix
 
 __all__ = ["draw"]
 

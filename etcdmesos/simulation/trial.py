@@ -21,11 +21,11 @@ from typing import Any, ClassVar, TypeVar
 from attrs import frozen
 
 from etcdmesos.simulation.accidents import ACCIDENTS, Fault
-from etcdmesos.simulation.clock import Timer
-from etcdmesos.simulation.hosts import Supervised
+from etcdmesos.simulation.engine.clock import Timer
+from etcdmesos.simulation.engine.hosts import Supervised
+from etcdmesos.simulation.engine.trial_program import CarriedOut, Program, Stepped
+from etcdmesos.simulation.engine.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.simulation.judging import Fact, Judge, Oracle, Verdict, Violation, not_run
-from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
-from etcdmesos.simulation.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import (

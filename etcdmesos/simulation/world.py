@@ -16,27 +16,27 @@ from attrs import evolve
 
 from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.executor.settings import PROBE_INTERVAL
-from etcdmesos.simulation.backups.storage import PARTY, Storage
-from etcdmesos.simulation.channel import Channels
-from etcdmesos.simulation.clock import ProcessClock
-from etcdmesos.simulation.etcd import EtcdWorld
-from etcdmesos.simulation.executor_host import ExecutorHosts
+from etcdmesos.simulation.engine.channel import Channels
+from etcdmesos.simulation.engine.clock import ProcessClock
+from etcdmesos.simulation.engine.virtual_world import VirtualWorld
 from etcdmesos.simulation.facts import Fact
 from etcdmesos.simulation.judging import Judge, not_run
-from etcdmesos.simulation.mesos.options import FrameworkInfo, MesosOptions
-from etcdmesos.simulation.mesos.world import SimulatedMesos
-from etcdmesos.simulation.narrator import Narrator
-from etcdmesos.simulation.observer import Observer, WatchedExecutor
-from etcdmesos.simulation.operator import Neighbour, Operator, Workload
+from etcdmesos.simulation.observers.narrator import Narrator
+from etcdmesos.simulation.observers.observer import Observer, WatchedExecutor
 from etcdmesos.simulation.options import Cores, Options, real_cores
 from etcdmesos.simulation.oracles import Books, registered
-from etcdmesos.simulation.outsiders import Outsiders
-from etcdmesos.simulation.proxy.host import ProxyHost
-from etcdmesos.simulation.scheduler_host import SchedulerHost
-from etcdmesos.simulation.virtual_world import VirtualWorld
-from etcdmesos.simulation.zookeeper.client import Client
-from etcdmesos.simulation.zookeeper.record_history import RecordHistory
-from etcdmesos.simulation.zookeeper.service import Create, Transaction, ZooKeeper
+from etcdmesos.simulation.simulated.backups.storage import PARTY, Storage
+from etcdmesos.simulation.simulated.etcd import EtcdWorld
+from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
+from etcdmesos.simulation.simulated.external_members import Outsiders
+from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo, MesosOptions
+from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
+from etcdmesos.simulation.simulated.operator import Neighbour, Operator, Workload
+from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
+from etcdmesos.simulation.simulated.zookeeper.client import Client
+from etcdmesos.simulation.simulated.zookeeper.record_history import RecordHistory
+from etcdmesos.simulation.simulated.zookeeper.service import Create, Transaction, ZooKeeper
 from etcdmesos.statemachine.ports import CommandPort, Post
 from etcdmesos.statemachine.step import Command, Event
 

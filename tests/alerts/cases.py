@@ -9,11 +9,11 @@ from attrs import evolve, frozen
 
 from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.protocol.proxy_report import ProxyReport
-from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.faults.corruption import DataDiffers
 from etcdmesos.simulation.faults.etcds import SpaceAlarm
 from etcdmesos.simulation.faults.schedulers import StoreAway
 from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 from etcdmesos.simulation.sweep.operations import OPERATIONS, lose_data
 from etcdmesos.simulation.world import World
 from tests.alerts.prometheus import Job, metrics_page

@@ -16,8 +16,8 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.proxies import SeenProxy
-from tests.adapters.http.test_metrics import PHASES
-from tests.fetching import PROJECT, server_folder
+from tests.adapters.admin.test_metrics import PHASES
+from tests.support.fetching import PROJECT, server_folder
 
 RULE_FILE = PROJECT / "docs" / "alerts.yaml"
 

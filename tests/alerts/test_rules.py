@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.availability import State
-from tests.adapters.http.test_metrics import PHASES
+from tests.adapters.admin.test_metrics import PHASES
 from tests.alerts.cases import CASES, shows
 from tests.alerts.prometheus import RULE_FILE, Job, assert_alerts, assert_result, promtool
 from tests.alerts.proxy_cases import PROXY_CASES

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from tests.apps.background import process
-from tests.fetching import fetched
-from tests.free_ports import free_port
-from tests.waiting import LIMIT, until
+from tests.support.fetching import fetched
+from tests.support.free_ports import free_port
+from tests.support.waiting import LIMIT, until
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 ERRORS = (OSError, http.client.HTTPException)

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @contextmanager

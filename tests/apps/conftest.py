@@ -7,7 +7,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests import real_mesos
 from tests.apps.apiserver import apiserver
 from tests.apps.background import repeating
 from tests.apps.database import Database
@@ -20,6 +19,7 @@ from tests.chaos.hosts import machines
 from tests.end_to_end.credentials import Certificates, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import on
+from tests.support import real_mesos
 
 HOSTS = 7
 """Three for the members, one for a replacement, and three that vanish."""

@@ -3,9 +3,9 @@
 import json
 from itertools import count
 
-from tests import waiting
 from tests.apps.background import Writes
 from tests.apps.patroni import SCOPE, SqlError, sql
+from tests.support import waiting
 
 PREFIX = f"/service/{SCOPE}/"
 

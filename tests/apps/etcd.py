@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from tests import waiting
 from tests.chaos import network
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.stand import until
+from tests.support import waiting
 
 
 class Etcd(Cluster):

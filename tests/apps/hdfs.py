@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 from urllib.request import ProxyHandler, Request, build_opener
 
 from tests.apps.background import process
-from tests.fetching import fetched, server_folder
-from tests.waiting import LIMIT, until
+from tests.support.fetching import fetched, server_folder
+from tests.support.waiting import LIMIT, until
 
 NAMENODE = "127.0.0.1:9870"
 DATANODES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 
 from tests.apps.apiserver import CONFIG_MAPS, ERRORS, revision
 from tests.apps.background import Writes
-from tests.waiting import until
+from tests.support.waiting import until
 
 PREFIX = "/registry/configmaps/default/"
 CACHED_LISTS = re.compile(

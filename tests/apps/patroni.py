@@ -8,8 +8,8 @@ import yaml
 
 from tests.apps.background import process
 from tests.end_to_end.commands import execute, run
-from tests.fetching import fetched
-from tests.free_ports import free_port
+from tests.support.fetching import fetched
+from tests.support.free_ports import free_port
 
 SCOPE = "shop"
 NOT_ROOT = ("unshare", "--map-user=65534", "--map-group=65534")

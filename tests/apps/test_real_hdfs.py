@@ -12,7 +12,7 @@ from tests.adapters.backups.places import CLUSTER, access, target_of
 from tests.apps.hdfs import DATANODES, NAMENODE, ask_namenode, live_datanodes, running_hdfs
 from tests.end_to_end.clusters import cluster
 from tests.end_to_end.restores import logged
-from tests.waiting import until
+from tests.support.waiting import until
 
 STOPPED = DATANODES[0]
 

@@ -28,8 +28,8 @@ from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, token_flag, user_flag
 from tests.end_to_end.schedulers import Scheduler, Stand, on
 from tests.end_to_end.stand import etcd_process, executor_process
-from tests.real_etcd import VERSIONS, binary
-from tests.real_zookeeper import ZooKeeperServers
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.real_zookeeper import ZooKeeperServers
 
 HOSTS = 7
 """For five members, one more while another is replaced, and one that is away."""

@@ -41,7 +41,7 @@ from tests.chaos.faults import (
     accident_during,
     possible,
 )
-from tests.gray_failures import slow_disk_blocker
+from tests.support.gray_failures import slow_disk_blocker
 
 EVERY, PAUSE = 20.0, 0.04
 OVERLAPPING = 0.5

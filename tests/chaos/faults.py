@@ -26,8 +26,8 @@ from tests.chaos.cluster import NEWEST, RESEED_TIMEOUT, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
 from tests.end_to_end.stand import etcd_process, executor_process
-from tests.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
-from tests.real_etcd import binary
+from tests.support.gray_failures import hung_disk, slow_disk, slow_disk_blocker, starved
+from tests.support.real_etcd import binary
 
 USUAL, LONGEST = 10.0, 60.0
 """Seconds that something is away, frozen or cut off."""

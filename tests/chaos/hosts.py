@@ -19,8 +19,8 @@ from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.local_mesos.apache.daemons import Agent
 from tests.chaos import network
 from tests.chaos.apart import disk
-from tests.free_ports import block_of_ports, free_port
-from tests.real_mesos import LIBRARY
+from tests.support.free_ports import block_of_ports, free_port
+from tests.support.real_mesos import LIBRARY
 
 _DISK = "1g"
 _MASTER = {

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 from kazoo.client import KazooClient
 
-from tests.real_zookeeper import ZooKeeperServers
-from tests.waiting import LIMIT
+from tests.support.real_zookeeper import ZooKeeperServers
+from tests.support.waiting import LIMIT
 
 ROOT = "/etcd"
 _RECORD = f"{ROOT}/etcd-mycluster/record"

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.chaos import copies
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENT, VERSIONS, binary, etcd_cluster, etcdctl
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENT, VERSIONS, binary, etcd_cluster, etcdctl
+from tests.support.waiting import until
 
 FIRST, SECOND, UNCOMMITTED = (copies.value("c0", number) for number in range(3))
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import real_mesos
 from tests.chaos.faults import FLIP
+from tests.support import real_mesos
 
 ROOT = Path(__file__).resolve().parents[2]
 FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lost,etcd_killed"

@@ -13,8 +13,8 @@ from etcdmesos.cluster.state.settings import TlsSettings
 from etcdmesos.daemons.scheduler.adoption import inspect_cluster
 from tests.cli.scheduler_setups import setup_of
 from tests.cluster import make
-from tests.real_etcd import enable_users, etcd_cluster
-from tests.waiting import until
+from tests.support.real_etcd import enable_users, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -8,8 +8,8 @@ import pytest
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.errors import BadUsage
-from tests.age_keys import Key
 from tests.cli.scheduler_setups import setup_of
+from tests.support.age_keys import Key
 
 KEY, OTHER = Key.new(), Key.new()
 PUBLIC, PRIVATE = "-backup-public-key=", "-backup-private-key-file="

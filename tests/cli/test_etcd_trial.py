@@ -16,7 +16,7 @@ from etcdmesos.certificates.contents import DAY
 from etcdmesos.errors import BadUsage
 from etcdmesos.executor.plans import command_line, log_arguments
 from tests.executor.world import SPEC
-from tests.real_etcd import VERSIONS, binary
+from tests.support.real_etcd import VERSIONS, binary
 
 MEBIBYTE = 1024 * 1024
 DERIVED = etcd_trial.Derived(

@@ -10,7 +10,7 @@ import pytest
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.stores.kept_programs import keep
 from etcdmesos.errors import BadUsage, Unavailable
-from tests.real_etcd import VERSIONS, binary
+from tests.support.real_etcd import VERSIONS, binary
 
 
 def executable(path: Path) -> Path:

@@ -13,7 +13,7 @@ import pytest
 
 from etcdmesos.cli import sim
 from etcdmesos.errors import BadUsage
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(

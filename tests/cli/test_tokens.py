@@ -7,7 +7,7 @@ import pytest
 
 from etcdmesos.adapters.admin_tokens import TokenFile, read_token, read_tokens
 from etcdmesos.errors import BadUsage
-from tests.admin_stand import scheduler
+from tests.support.admin_stand import scheduler
 
 ONE, OTHER = "correct-horse-battery", "staple-battery-horse-correct"
 

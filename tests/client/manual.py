@@ -1,6 +1,6 @@
 """The examples of docs/library/client.md."""
 
-from tests.pages import blocks
+from tests.support.pages import blocks
 
 CONNECT, REQUEST, WAIT, DRY_RUN, RESTORE_KEYS, LOST_WRITES = blocks("library/client.md")
 

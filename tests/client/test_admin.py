@@ -14,12 +14,12 @@ from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
 from etcdmesos.errors import BadUsage
 from tests.adapters.locator.servers import Server
-from tests.admin_stand import TOKEN
 from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
 from tests.cli.ctl.test_restore_again import BACKUP, FINISH, UNDO
 from tests.cli.ctl.test_waits import TAKEN_OVER
 from tests.client import manual
-from tests.waiting import LIMIT
+from tests.support.admin_stand import TOKEN
+from tests.support.waiting import LIMIT
 
 REPLACEMENT = """\
 offers d

@@ -13,7 +13,7 @@ from etcdmesos.client.lost_writes import plan_lost_writes
 from etcdmesos.errors import BadUsage
 from tests.adapters.locator.servers import Server
 from tests.client import manual
-from tests.real_etcd import etcd_cluster, etcdctl
+from tests.support.real_etcd import etcd_cluster, etcdctl
 
 pytestmark = pytest.mark.real
 

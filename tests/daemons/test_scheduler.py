@@ -17,11 +17,11 @@ from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.errors import BadUsage, DaemonFailed, StoreUnavailable
 from examples.lock_election import LockElection
 from tests.end_to_end.stand import get
-from tests.free_ports import free_port
-from tests.pages import blocks
-from tests.process_state import leaves_no_trace
-from tests.real_etcd import VERSIONS, binary
-from tests.waiting import LIMIT, until
+from tests.support.free_ports import free_port
+from tests.support.pages import blocks
+from tests.support.process_state import leaves_no_trace
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 

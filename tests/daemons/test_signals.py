@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 PROGRAM = """
 import signal, threading

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.certificates.contents import DAY
-from tests.authorities import Ca
 from tests.end_to_end.stand import get
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary
-from tests.real_zookeeper import shared
-from tests.services import Service
-from tests.waiting import LIMIT, until
+from tests.support.authorities import Ca
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.real_zookeeper import shared
+from tests.support.services import Service
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 

@@ -10,7 +10,7 @@ import shlex
 
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 AS_ME = f"-service-user={pwd.getpwuid(os.geteuid()).pw_name}"
 """Keeps the tests independent of an account etcd-mesos on this machine."""

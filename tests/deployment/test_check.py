@@ -20,14 +20,14 @@ from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.record import Origin, Record
-from tests import real_mesos, real_zookeeper
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import AS_ME, check, having, init, register_master, tree
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.stand import BIN
-from tests.fetching import PROJECT
-from tests.real_etcd import binary
-from tests.waiting import LIMIT, until
+from tests.support import real_mesos, real_zookeeper
+from tests.support.fetching import PROJECT
+from tests.support.real_etcd import binary
+from tests.support.waiting import LIMIT, until
 
 pytestmark = [pytest.mark.real, real_mesos.needed]
 

@@ -11,8 +11,8 @@ from etcdmesos.cli import ctl, local, sim
 from etcdmesos.cli.flags import boolean
 from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.statemachine.strict_yaml import load
-from tests.adapters.http.test_alerts import WENT_THROUGH_EVERYTHING
-from tests.adapters.http.test_metrics import scraped
+from tests.adapters.admin.test_alerts import WENT_THROUGH_EVERYTHING
+from tests.adapters.admin.test_metrics import scraped
 from tests.alerts.proxy_cases import HEALTHY
 from tests.cluster.test_findings import staged
 from tests.cluster.test_scripts import opening

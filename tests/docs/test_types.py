@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.pages import blocks
+from tests.support.pages import blocks
 
 ROOT = Path(__file__).parents[2]
 

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, Self
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from tests import real_etcd
 from tests.end_to_end.credentials import ROOT, Certificates, token_flag
 from tests.end_to_end.schedulers import LASTING, VERSION, Scheduler, Stand, healthy, stand
 from tests.end_to_end.stand import (
@@ -30,7 +29,8 @@ from tests.end_to_end.stand import (
     until,
 )
 from tests.end_to_end.writer import Writer, connected
-from tests.real_etcd import binary
+from tests.support import real_etcd
+from tests.support.real_etcd import binary
 
 
 class Cluster:

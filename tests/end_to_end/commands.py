@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from tests.end_to_end.stand import BIN
-from tests.waiting import LIMIT, TimedOut, until
+from tests.support.waiting import LIMIT, TimedOut, until
 
 REFUSED_FOR_NOW = (
     "members serve and agree on one leader",

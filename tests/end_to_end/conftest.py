@@ -11,7 +11,7 @@ import pytest
 
 from tests.end_to_end import diagnosis
 from tests.end_to_end.clusters import Cluster
-from tests.fetching import fetched
+from tests.support.fetching import fetched
 
 
 @pytest.fixture(scope="module")

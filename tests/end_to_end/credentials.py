@@ -8,8 +8,8 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.certificates.contents import members_name
-from tests.authorities import Ca
 from tests.end_to_end.commands import ctl
+from tests.support.authorities import Ca
 
 ROOT = "root:secret"
 

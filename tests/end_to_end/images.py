@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import real_containerizer, real_mesos
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_enforced_memory import removed
 from tests.end_to_end.test_power_cut import REMEMBERS
+from tests.support import real_containerizer, real_mesos
 
 IMAGE = "busy"
 CGROUPS = Path("/sys/fs/cgroup")

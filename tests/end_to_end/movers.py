@@ -21,8 +21,8 @@ from tests.end_to_end.credentials import ROOT, user_flag
 from tests.end_to_end.killing import killed_at_each_step
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import until
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, binary, enable_users
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, binary, enable_users
 
 NAME = members_name("etcd-mycluster")
 """Of all members: a client with one channel to several can check no other."""

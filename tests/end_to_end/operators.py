@@ -16,7 +16,7 @@ from tests.end_to_end.proxies import Proxy
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import BIN, get
 from tests.end_to_end.writer import Writer, lost_revisions
-from tests.real_etcd import binary
+from tests.support.real_etcd import binary
 
 ELECTION = 10.0
 """Seconds that a client may wait for a leader on a busy machine; an outage would be far longer."""

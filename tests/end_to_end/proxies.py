@@ -12,9 +12,9 @@ from pathlib import Path
 
 from tests.end_to_end.commands import execute
 from tests.end_to_end.stand import BIN, Daemon
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, binary, timeouts
-from tests.waiting import LIMIT, TimedOut
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, binary, timeouts
+from tests.support.waiting import LIMIT, TimedOut
 
 
 class Proxy:

@@ -14,7 +14,7 @@ from tests.end_to_end.json_api import call, put
 from tests.end_to_end.schedulers import LASTING
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import lost_revisions
-from tests.real_etcd import etcdctl
+from tests.support.real_etcd import etcdctl
 
 TIMEOUT = 5.0
 """The shortest -reseed-timeout that a scheduler accepts."""

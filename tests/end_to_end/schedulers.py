@@ -25,9 +25,9 @@ from tests.end_to_end.stand import (
     stats,
     until,
 )
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary, etcdctl
-from tests.waiting import LIMIT
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, binary, etcdctl
+from tests.support.waiting import LIMIT
 
 OLD, VERSION = VERSIONS
 PROBES = "-probe-interval-seconds=1"

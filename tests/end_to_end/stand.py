@@ -17,17 +17,17 @@ from typing import Any
 
 import pytest
 
-from tests import real_mesos, waiting
 from tests.end_to_end import diagnosis
-from tests.fetching import PROJECT
-from tests.free_ports import block_of_ports
-from tests.real_etcd import VERSIONS
-from tests.waiting import LIMIT, TimedOut
+from tests.support import real_mesos, waiting
+from tests.support.fetching import PROJECT
+from tests.support.free_ports import block_of_ports
+from tests.support.real_etcd import VERSIONS
+from tests.support.waiting import LIMIT, TimedOut
 
 BIN = PROJECT / "bin"
 BOTH = [pytest.param("real", marks=real_mesos.needed), "embedded"]
 """Parameters of a story that is told on Apache Mesos and on the embedded one.  Few are: that both
-are the same to a scheduler is what tests/contract holds."""
+are the same to a scheduler is what tests/local_mesos/contract holds."""
 PRESENT_MESOS = "real" if real_mesos.here() else "embedded"
 """What all other stories are told on."""
 on_each_etcd = pytest.mark.parametrize(

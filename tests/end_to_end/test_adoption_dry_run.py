@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.end_to_end.stand import BIN
-from tests.free_ports import free_port
-from tests.old_etcd import new_ca, old_member, old_tls
-from tests.real_etcd import VERSIONS, binary
-from tests.waiting import LIMIT
+from tests.support.free_ports import free_port
+from tests.support.old_etcd import new_ca, old_member, old_tls
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.waiting import LIMIT
 
 
 def test_blockers_are_named_and_can_be_accepted(

@@ -12,9 +12,9 @@ from etcdmesos import discovery
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import healthy, on
 from tests.end_to_end.stand import get, until
-from tests.fetching import PROJECT
-from tests.real_mesos import mesos, needed
-from tests.waiting import LIMIT
+from tests.support.fetching import PROJECT
+from tests.support.real_mesos import mesos, needed
+from tests.support.waiting import LIMIT
 
 pytestmark = needed
 

@@ -14,7 +14,7 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_s
 from tests.cli.ctl.operating import without_ages
 from tests.end_to_end.clusters import Cluster, cluster, local_cluster
 from tests.end_to_end.stand import destroy, get, on_each_etcd, processes_below, until
-from tests.real_etcd import binary
+from tests.support.real_etcd import binary
 
 PLANTED = ("planted-http-secret", "planted-upload-secret")
 

@@ -9,10 +9,10 @@ import pytest
 
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import BIN, Daemon, processes_below
-from tests.free_ports import free_port
-from tests.real_etcd import binary
-from tests.real_mesos import needed
-from tests.waiting import LIMIT
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import binary
+from tests.support.real_mesos import needed
+from tests.support.waiting import LIMIT
 
 
 def good_flags() -> dict[str, str]:

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.local_mesos.apache.containerizer import ROOT
-from tests import real_mesos
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
@@ -21,6 +20,7 @@ from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.schedulers import healthy, on
 from tests.end_to_end.stand import BIN, until
 from tests.end_to_end.test_power_cut import REMEMBERS, power_cut
+from tests.support import real_mesos
 
 pytestmark = [
     real_mesos.needed,

@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
-from tests import real_mesos
 from tests.chaos import apart
 from tests.docs.test_links import ROOT
-from tests.gray_failures import slow_disk_blocker
-from tests.real_etcd import VERSIONS, binary
-from tests.waiting import LIMIT
+from tests.support import real_mesos
+from tests.support.gray_failures import slow_disk_blocker
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.waiting import LIMIT
 
 pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"

@@ -10,13 +10,13 @@ import pytest
 from cryptography import x509
 
 from etcdmesos.certificates.contents import DAY
-from tests.authorities import Ca
 from tests.end_to_end.clusters import cluster
 from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import until
-from tests.real_etcd import PATIENCE
-from tests.waiting import LIMIT
+from tests.support.authorities import Ca
+from tests.support.real_etcd import PATIENCE
+from tests.support.waiting import LIMIT
 
 SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
 """What a takeover may take comes on top: they are good for 140 s, and renewed after 47."""

@@ -22,15 +22,15 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import manifest
 from etcdmesos.backups.restored import UNKNOWN_TTL
 from etcdmesos.etcd.users import Users
-from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, Certificates, user_flag
 from tests.end_to_end.load import load
 from tests.end_to_end.schedulers import LASTING, names
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import PREFIX, Writer, connected
-from tests.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
-from tests.waiting import LIMIT
+from tests.support.age_keys import Key
+from tests.support.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
+from tests.support.waiting import LIMIT
 
 ONLY_ROOT = Users(4, enabled=True)
 INTERVAL = 10.0

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from tests import real_zookeeper
 from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
@@ -19,6 +18,7 @@ from tests.end_to_end.load import load
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
 from tests.end_to_end.stand import get, on_each_etcd, until
 from tests.end_to_end.writer import FAILURES
+from tests.support import real_zookeeper
 
 APP = "app:other"
 EXPIRING = b"expiring/"

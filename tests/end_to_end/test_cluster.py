@@ -20,8 +20,8 @@ from tests.end_to_end.stand import (
     stats,
     until,
 )
-from tests.free_ports import is_listening
-from tests.real_etcd import binary
+from tests.support.free_ports import is_listening
+from tests.support.real_etcd import binary
 
 
 def pasted(line: str) -> str:

@@ -5,12 +5,12 @@ import json
 import pytest
 
 from etcdmesos import discovery
-from tests.damage import break_entry, overwrite
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.restores import WRITTEN, cluster_with_keys, restored
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import executor_process, get, until
-from tests.real_etcd import VERSIONS, binary
+from tests.support.damage import break_entry, overwrite
+from tests.support.real_etcd import VERSIONS, binary
 
 
 def database_of(folder, name):

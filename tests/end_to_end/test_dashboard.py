@@ -7,14 +7,14 @@ from datetime import datetime
 
 import pytest
 
-from tests.browser import browser, needs_browser
 from tests.end_to_end import schedulers
 from tests.end_to_end.json_api import call, coded, keys, put
 from tests.end_to_end.schedulers import OF_SESSION, healthy, stand
 from tests.end_to_end.stand import BIN, get, local, until
-from tests.free_ports import free_port
-from tests.real_etcd import binary
-from tests.real_zookeeper import shared
+from tests.support.browser import browser, needs_browser
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import binary
+from tests.support.real_zookeeper import shared
 
 SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
 

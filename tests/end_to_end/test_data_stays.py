@@ -15,9 +15,9 @@ from etcdmesos.executor.settings import RESTARTS_MAX
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, state_after_startup, until
-from tests.quiet_server import QuietServer
-from tests.real_mesos import mesos, needed
-from tests.small_disk import fill, small_disk
+from tests.support.quiet_server import QuietServer
+from tests.support.real_mesos import mesos, needed
+from tests.support.small_disk import fill, small_disk
 
 pytestmark = needed
 

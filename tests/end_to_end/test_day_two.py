@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from tests import real_mesos
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.killing import killed_at_each_step
@@ -26,7 +25,8 @@ from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed, names, stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer
-from tests.real_etcd import PATIENCE, binary
+from tests.support import real_mesos
+from tests.support.real_etcd import PATIENCE, binary
 
 
 def last_line(output: str) -> str:

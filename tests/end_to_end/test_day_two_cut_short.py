@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from tests import real_mesos
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.killing import killed_at_each_step
 from tests.end_to_end.operators import (
@@ -26,6 +25,7 @@ from tests.end_to_end.operators import (
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import until
+from tests.support import real_mesos
 
 # A dozen schedulers start in some of these stories, one after the other.
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

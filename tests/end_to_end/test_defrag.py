@@ -15,7 +15,7 @@ from tests.end_to_end.json_api import put
 from tests.end_to_end.reseeds import status
 from tests.end_to_end.schedulers import LASTING, PROBES, healthy, names, stand
 from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
-from tests.real_etcd import PATIENT, binary, enable_users, etcdctl
+from tests.support.real_etcd import PATIENT, binary, enable_users, etcdctl
 
 SIZE = 3
 QUOTA = 4_000_000

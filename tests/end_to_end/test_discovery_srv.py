@@ -20,10 +20,10 @@ from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.tasks import task_info
 from tests.cluster import make
 from tests.end_to_end.stand import local, state_after_startup
-from tests.free_ports import free_port
-from tests.mesos_dns import DnsServer, srv_records, target
-from tests.real_etcd import PATIENCE, PATIENT, binary
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.mesos_dns import DnsServer, srv_records, target
+from tests.support.real_etcd import PATIENCE, PATIENT, binary
+from tests.support.waiting import until
 
 RESOLVER = "127.0.0.153"
 

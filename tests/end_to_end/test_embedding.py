@@ -17,8 +17,8 @@ from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import VERSION, stand
 from tests.end_to_end.stand import BIN, Daemon, until
 from tests.end_to_end.writer import lost_revisions
-from tests.pages import blocks
-from tests.real_etcd import binary
+from tests.support.pages import blocks
+from tests.support.real_etcd import binary
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "embedded_scheduler.py"
 EXECUTOR = BIN / "etcd-mesos-executor"

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.age_keys import Key, age, needs_age
 from tests.cli.ctl.operating import without_ages
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.json_api import call, coded, keys, put
@@ -23,8 +22,9 @@ from tests.end_to_end.restores import (
 )
 from tests.end_to_end.schedulers import VERSION, healthy, stand
 from tests.end_to_end.stand import destroy, until
-from tests.fetching import released_executables
-from tests.real_etcd import binary
+from tests.support.age_keys import Key, age, needs_age
+from tests.support.fetching import released_executables
+from tests.support.real_etcd import binary
 
 KEY, SPARE, WRONG = Key.new(), Key.new(), Key.new()
 PUBLIC = (f"-backup-public-key={KEY.public}", f"-backup-public-key={SPARE.public}")

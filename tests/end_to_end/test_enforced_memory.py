@@ -13,7 +13,7 @@ from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, etcd3, grpc
 from etcdmesos.adapters.sandbox.etcd_process import enforced_memory
 from tests.end_to_end.schedulers import healthy, stand
 from tests.end_to_end.stand import BIN, etcd_process, until
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 MIB = 1024 * 1024
 LIMIT_BYTES = 400 * MIB

@@ -24,7 +24,7 @@ from tests.end_to_end.reseeds import QUICK_TO_LOSE, lead, stopped
 from tests.end_to_end.schedulers import PROBES
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import lost_revisions
-from tests.waiting import LIMIT, TimedOut
+from tests.support.waiting import LIMIT, TimedOut
 
 
 @contextmanager

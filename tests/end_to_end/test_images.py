@@ -10,7 +10,6 @@ import pytest
 from etcdmesos.adapters.sandbox.own_data import find
 from etcdmesos.executor.commands import OwnData
 from etcdmesos.local_mesos import process_tree
-from tests import real_mesos
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.images import IMAGE, mesos_with_image
 from tests.end_to_end.json_api import keys, put
@@ -18,6 +17,7 @@ from tests.end_to_end.schedulers import healthy, on
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_power_cut import GANG, VOLUMES, move, reboot, rename
 from tests.end_to_end.writer import Writer, lost_revisions
+from tests.support import real_mesos
 
 pytestmark = real_mesos.needed
 

@@ -6,9 +6,9 @@ import json
 import os
 import signal
 
-from tests import real_mesos
 from tests.end_to_end.schedulers import healthy, names, on
 from tests.end_to_end.stand import Daemon, executor_process, until
+from tests.support import real_mesos
 
 pytestmark = real_mesos.needed
 

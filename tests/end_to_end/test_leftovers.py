@@ -15,7 +15,7 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.reseeds import QUICK_RESEED, QUICK_TO_LOSE, reseeded, stopped
 from tests.end_to_end.schedulers import LASTING
 from tests.end_to_end.stand import get, running, until
-from tests.real_mesos import needed
+from tests.support.real_mesos import needed
 
 pytestmark = needed
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests import real_etcd
 from tests.end_to_end.reseeds import kept_what_it_promised, reseeded
 from tests.end_to_end.restores import cluster_with_keys, restored
 from tests.end_to_end.writer import lost_revisions
+from tests.support import real_etcd
 
 
 def test_a_cluster_starts_heals_reseeds_and_is_restored(tmp_path: Path) -> None:

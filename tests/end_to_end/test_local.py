@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from tests import real_mesos
 from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import (
     BIN,
@@ -25,9 +24,10 @@ from tests.end_to_end.stand import (
     processes_below,
     until,
 )
-from tests.real_etcd import binary
-from tests.real_zookeeper import shared
-from tests.waiting import LIMIT
+from tests.support import real_mesos
+from tests.support.real_etcd import binary
+from tests.support.real_zookeeper import shared
+from tests.support.waiting import LIMIT
 
 
 def agents(address: str) -> dict[str, tuple[str, bool]]:

@@ -17,7 +17,7 @@ from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import OF_SESSION, Scheduler, Stand, healthy, names, stand
 from tests.end_to_end.stand import until
-from tests.real_zookeeper import ZooKeeperServers, zookeeper
+from tests.support.real_zookeeper import ZooKeeperServers, zookeeper
 
 GANG = ["etcd-1", "etcd-2", "etcd-3"]
 RECORD = "/etcd/etcd-mycluster/record"

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import real_mesos
 from tests.end_to_end.movers import Mover, moving
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer, lost_revisions
+from tests.support import real_mesos
 
 PAUSE = 10.0
 """Seconds.  etcd elects another leader within three on a busy machine; a move by a snapshot takes

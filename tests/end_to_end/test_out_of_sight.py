@@ -13,7 +13,7 @@ from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import Scheduler, Stand, healthy, on
 from tests.end_to_end.stand import until
-from tests.real_mesos import mesos, needed
+from tests.support.real_mesos import mesos, needed
 
 pytestmark = needed
 

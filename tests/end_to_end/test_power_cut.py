@@ -20,9 +20,9 @@ from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, until
 from tests.end_to_end.writer import Writer, lost_revisions
-from tests.real_mesos import mesos, needed
-from tests.real_zookeeper import line, zookeeper
-from tests.waiting import LIMIT
+from tests.support.real_mesos import mesos, needed
+from tests.support.real_zookeeper import line, zookeeper
+from tests.support.waiting import LIMIT
 
 pytestmark = needed
 

@@ -13,15 +13,15 @@ import pytest
 from etcdmesos import discovery
 from etcdmesos.adapters.etcd.gateway import Gateway
 from tests.adapters.locator.servers import Server, master, scheduler, url_of
-from tests.embedded.scheduler import Scheduler as BareScheduler
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.proxies import Proxy, proxy, watching
 from tests.end_to_end.schedulers import PROBES, VERSION, Stand, healthy, stand
 from tests.end_to_end.stand import destroy, processes_below, state_after_startup, stats, until
 from tests.end_to_end.writer import PREFIX, Writer
-from tests.mesos_dns import srv_records
-from tests.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
+from tests.local_mesos.embedded.scheduler import Scheduler as BareScheduler
+from tests.support.mesos_dns import srv_records
+from tests.support.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
 
 LONGEST, USUAL = 5.0, 0.25
 """Seconds that no request may take, retries and all, where one usually takes no longer than the

@@ -15,8 +15,8 @@ from tests.end_to_end.schedulers import healthy, names, on, stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_volumes import FLAGS, volumes
 from tests.executor.test_daemon import TASK, Daemon
-from tests.fetching import released_executables
-from tests.real_mesos import mesos, needed
+from tests.support.fetching import released_executables
+from tests.support.real_mesos import mesos, needed
 
 pytestmark = pytest.mark.requires.with_args(released_executables)
 

@@ -28,7 +28,7 @@ from tests.end_to_end.reseeds import (
 from tests.end_to_end.schedulers import listed, seen
 from tests.end_to_end.stand import get, processes_below, running, until
 from tests.end_to_end.writer import lost_revisions
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])

@@ -24,7 +24,7 @@ from tests.end_to_end.reseeds import (
 )
 from tests.end_to_end.stand import running, until
 from tests.end_to_end.writer import Write, Writer, lost_revisions
-from tests.real_etcd import PATIENCE, binary, timeouts
+from tests.support.real_etcd import PATIENCE, binary, timeouts
 
 pytestmark = pytest.mark.long
 

@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX
-from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.load import load
 from tests.end_to_end.reseeds import stopped
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.test_change_log import State, check_leases, logged_cluster, state_of, stored
 from tests.end_to_end.writer import Writer
+from tests.support.age_keys import Key
 
 LAG = 1000
 """Writes while the survivor is frozen.  It still gets the 512 messages that were on their way."""

@@ -14,7 +14,7 @@ from tests.end_to_end.json_api import call, coded, keys
 from tests.end_to_end.proxies import Proxy, proxy, watching
 from tests.end_to_end.schedulers import PROBES, VERSION
 from tests.end_to_end.stand import until
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 COUNT, AT_ONCE = 10_000, 100
 HALF = f"/orders/{COUNT // 2:05}"

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from tests.embedded.scheduler import get_json, post_json
 from tests.end_to_end.schedulers import Scheduler, Stand, healthy, names, on
 from tests.end_to_end.stand import get, until
-from tests.free_ports import block_of_ports
-from tests.real_mesos import mesos, needed
+from tests.local_mesos.embedded.scheduler import get_json, post_json
+from tests.support.free_ports import block_of_ports
+from tests.support.real_mesos import mesos, needed
 
 pytestmark = needed
 

@@ -14,8 +14,8 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.stand import etcd_process, get, until
 from tests.end_to_end.writer import Writer, connected
-from tests.gray_failures import slow_disk, slow_disk_blocker, starved
-from tests.real_etcd import PATIENCE, VERSIONS
+from tests.support.gray_failures import slow_disk, slow_disk_blocker, starved
+from tests.support.real_etcd import PATIENCE, VERSIONS
 
 
 @pytest.mark.long

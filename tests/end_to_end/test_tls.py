@@ -18,7 +18,7 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import until
-from tests.real_etcd import binary, etcdctl
+from tests.support.real_etcd import binary, etcdctl
 
 PASSWORD = "secret"
 AS_ROOT = f"--user=root:{PASSWORD}"

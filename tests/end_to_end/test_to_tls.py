@@ -18,8 +18,8 @@ from tests.end_to_end.schedulers import OLD, VERSION, stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.test_volumes import FLAGS as ON_VOLUMES
 from tests.end_to_end.writer import Writer
-from tests.fetching import released_executables
-from tests.real_etcd import binary
+from tests.support.fetching import released_executables
+from tests.support.real_etcd import binary
 
 
 @contextmanager

@@ -17,8 +17,8 @@ from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.schedulers import SESSION, Scheduler, Stand, healthy, listed, names, stand
 from tests.end_to_end.stand import get, until
-from tests.free_ports import free_port
-from tests.real_zookeeper import Line, line, shared, zookeeper
+from tests.support.free_ports import free_port
+from tests.support.real_zookeeper import Line, line, shared, zookeeper
 
 TAKEOVER = SESSION + 20.0
 """Seconds within which the next one has to act, however busy the machine is."""

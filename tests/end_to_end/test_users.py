@@ -13,7 +13,7 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.schedulers import LASTING, PROBES
 from tests.end_to_end.stand import destroy, get, on_each_etcd, until
 from tests.end_to_end.writer import lost_revisions
-from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster, etcdctl
+from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster, etcdctl
 
 PASSWORD = "a-password-that-stands-nowhere-else"
 ROOT = f"root:{PASSWORD}"

@@ -10,7 +10,7 @@ import pytest
 
 from tests.end_to_end.schedulers import VERSION, healthy, listed, names, stand
 from tests.end_to_end.stand import executor_process, until
-from tests.real_etcd import binary
+from tests.support.real_etcd import binary
 
 SAYS = (
     "no member can be launched: etcd 3.4.23 (-etcd-bin) is too old for a cluster of version 3.5; "

@@ -16,10 +16,10 @@ from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.operators import drain, post
 from tests.end_to_end.schedulers import Stand, healthy, names, on
 from tests.end_to_end.stand import executor_process, get, until
-from tests.fetching import PROJECT
-from tests.free_ports import block_of_ports
-from tests.real_mesos import mesos, needed
-from tests.waiting import LIMIT
+from tests.support.fetching import PROJECT
+from tests.support.free_ports import block_of_ports
+from tests.support.real_mesos import mesos, needed
+from tests.support.waiting import LIMIT
 
 pytestmark = needed
 

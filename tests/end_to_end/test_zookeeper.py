@@ -13,13 +13,13 @@ from kazoo.exceptions import NoAuthError
 
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
-from tests import real_zookeeper
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.schedulers import OF_SESSION
 from tests.end_to_end.stand import Daemon, etcd_process, get, local, stats, until
-from tests.free_ports import free_port
-from tests.real_etcd import binary
-from tests.waiting import LIMIT
+from tests.support import real_zookeeper
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import binary
+from tests.support.waiting import LIMIT
 
 
 def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> None:

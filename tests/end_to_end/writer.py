@@ -22,10 +22,10 @@ from attrs import define, field
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import client_of, etcd3, grpc
-from tests import waiting
 from tests.end_to_end.stand import until
-from tests.real_etcd import PATIENCE
-from tests.waiting import LIMIT
+from tests.support import waiting
+from tests.support.real_etcd import PATIENCE
+from tests.support.waiting import LIMIT
 
 PREFIX = "written/"
 FAILURES = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)

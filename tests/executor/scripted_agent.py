@@ -16,9 +16,9 @@ from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-from tests.free_ports import free_port
-from tests.quiet_server import QuietServer
-from tests.waiting import TimedOut
+from tests.support.free_ports import free_port
+from tests.support.quiet_server import QuietServer
+from tests.support.waiting import TimedOut
 
 Json = dict[str, Any]
 

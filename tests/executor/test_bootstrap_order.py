@@ -14,10 +14,10 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
 from etcdmesos.executor.settings import BOOTSTRAP_WAIT, RESTART_PAUSE_FIRST
 from etcdmesos.protocol.member_spec import MemberSpec
-from tests.executor.test_agent import Posted
+from tests.adapters.mesos.test_agent import Posted
 from tests.executor.world import SPEC, World, launched
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE
 
 URLS = {f"etcd-{n}": f"http://127.0.0.1{n}:31000" for n in (1, 2, 3)}
 THIRD = evolve(

@@ -14,12 +14,12 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ReadCopy, RestoreSeed
 from etcdmesos.protocol.orders import CopyReport, DescribeCopy
 from tests.adapters.etcd.peers import post
+from tests.adapters.mesos.test_agent import Posted
 from tests.executor.reseeds import held, seed
-from tests.executor.test_agent import Posted
 from tests.executor.test_chart_cells import WORLDS
 from tests.executor.world import CLUSTER_ID, SPEC, TASK, World
-from tests.real_etcd import VERSIONS, binary, etcd_cluster
-from tests.waiting import until
+from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.support.waiting import until
 
 DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
 

@@ -21,10 +21,10 @@ from etcdmesos.mesos.master_state import summarize_stderr
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.scripted_agent import ScriptedAgent
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary
-from tests.tls_front import tls_front
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary
+from tests.support.tls_front import tls_front
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

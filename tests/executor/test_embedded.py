@@ -11,9 +11,9 @@ from etcdmesos.executor.commands import Prepare
 from etcdmesos.statemachine.step import CommandFailed
 from etcdmesos.statemachine.threads import Functions
 from tests.executor.test_daemon import TASK, Daemon, gone
-from tests.process_state import leaves_no_trace
-from tests.real_etcd import binary
-from tests.waiting import LIMIT
+from tests.support.process_state import leaves_no_trace
+from tests.support.real_etcd import binary
+from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 

@@ -10,9 +10,9 @@ import pytest
 
 from etcdmesos.etcd.errors import MAX_ERROR_CHARACTERS, last_error_in_log
 from etcdmesos.executor.observe import describe_exit
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary
-from tests.waiting import LIMIT
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.waiting import LIMIT
 
 
 def ended(version: str, folder: Path, *options: str) -> str:

@@ -15,10 +15,10 @@ from etcdmesos.executor.commands import SearchLog
 from etcdmesos.executor.events import LogSearched
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport
 from tests.adapters.etcd.peers import post
-from tests.executor.test_agent import Posted
+from tests.adapters.mesos.test_agent import Posted
 from tests.executor.world import TASK, World, launched
-from tests.real_etcd import VERSIONS, binary, etcd_cluster
-from tests.waiting import until
+from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.support.waiting import until
 
 
 def test_a_serving_member_answers() -> None:

@@ -21,11 +21,11 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.sandbox.lock import in_use
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
-from tests.embedded.scheduler import Json, Scheduler, get_json
 from tests.executor.test_on_mesos import TASK, etcd_pid, launch, update
-from tests.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
-from tests.real_mesos import mesos, needed
-from tests.waiting import until
+from tests.local_mesos.embedded.scheduler import Json, Scheduler, get_json
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
+from tests.support.real_mesos import mesos, needed
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real, needed]
 

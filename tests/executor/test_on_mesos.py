@@ -19,14 +19,14 @@ from etcdmesos.local_mesos.embedded import running
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec
-from tests.embedded.conftest import QUICK
-from tests.embedded.scheduler import Json, Scheduler, control
 from tests.executor.test_daemon import gone
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary
-from tests.real_mesos import mesos as apache_mesos
-from tests.real_mesos import needed
-from tests.waiting import until
+from tests.local_mesos.embedded.conftest import QUICK
+from tests.local_mesos.embedded.scheduler import Json, Scheduler, control
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary
+from tests.support.real_mesos import mesos as apache_mesos
+from tests.support.real_mesos import needed
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -15,9 +15,9 @@ import pytest
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.test_daemon import TASK, Daemon, gone
-from tests.quiet_server import QuietServer
-from tests.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
-from tests.waiting import until
+from tests.support.quiet_server import QuietServer
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

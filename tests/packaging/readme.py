@@ -10,15 +10,15 @@ import uuid
 from contextlib import ExitStack, closing
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
-from tests import real_mesos, real_zookeeper
 from tests.deployment.commands import register_master
 from tests.end_to_end import diagnosis
 from tests.end_to_end.commands import execute, run
 from tests.end_to_end.stand import Daemon
-from tests.fetching import PROJECT
-from tests.free_ports import free_port
-from tests.real_etcd import binary
-from tests.waiting import until
+from tests.support import real_mesos, real_zookeeper
+from tests.support.fetching import PROJECT
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import binary
+from tests.support.waiting import until
 
 
 def readme_commands(**addresses):

@@ -6,7 +6,7 @@ import pytest
 
 from tests.adapters.backups.aws_stand_in import ROLE_KEY, aws_stand_in
 from tests.packaging.test_executables import executable, run_bare
-from tests.tls_front import tls_front
+from tests.support.tls_front import tls_front
 
 pytestmark = pytest.mark.real
 

@@ -17,11 +17,11 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import VERSION
-from tests import real_mesos
-from tests.charts.test_refusals import GOOD
 from tests.end_to_end.stand import processes_below
-from tests.fetching import locked_versions
 from tests.packaging.readme import follow_the_readme
+from tests.statemachine.charts.test_refusals import GOOD
+from tests.support import real_mesos
+from tests.support.fetching import locked_versions
 
 ROOT = Path(__file__).parents[2]
 OLDEST_PROTOBUF = "protobuf==3.20.3"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real_etcd import VERSIONS, binary
+from tests.support.real_etcd import VERSIONS, binary
 
 ROOT = Path(__file__).parents[2]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import SERIES
-from tests.fetching import locked_versions
+from tests.support.fetching import locked_versions
 
 ROOT = Path(__file__).parents[2]
 FOLDER = "packaging/statemachine"

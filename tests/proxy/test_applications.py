@@ -20,10 +20,10 @@ from tests.adapters.etcd.peers import answering, peer, post
 from tests.adapters.locator.servers import master
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.stand import Daemon
-from tests.free_ports import free_port
-from tests.partitions import partitioned_cluster
-from tests.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdctl
-from tests.waiting import LIMIT, until
+from tests.support.free_ports import free_port
+from tests.support.partitions import partitioned_cluster
+from tests.support.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdctl
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 KEY = base64.b64encode(b"key").decode()

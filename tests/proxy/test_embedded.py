@@ -12,10 +12,10 @@ from etcdmesos.proxy.model import CheckMember, ClusterFound, FindCluster, Member
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.threads import Functions
 from tests.adapters.locator.servers import id_of, master, url_of
-from tests.free_ports import free_port
-from tests.process_state import leaves_no_trace
-from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.process_state import leaves_no_trace
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -34,10 +34,10 @@ from etcdmesos.proxy.model import (
     StartFront,
 )
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
+from tests.adapters.mesos.test_agent import Posted
 from tests.cli.test_saved_files import certified
-from tests.executor.test_agent import Posted
-from tests.free_ports import free_port
-from tests.real_etcd import (
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import (
     PATIENCE,
     PATIENT,
     VERSIONS,
@@ -48,7 +48,7 @@ from tests.real_etcd import (
     etcd_cluster,
     timeouts,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -21,14 +21,14 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.adapters.etcd.test_watch import secured
 from tests.adapters.locator.servers import TASKS, Server, master, task
-from tests.authorities import Ca
 from tests.deployment.commands import AS_ME, check, having, init
-from tests.free_ports import free_port
 from tests.locator.make import stats
-from tests.process_state import leaves_no_trace
-from tests.real_etcd import PATIENCE, binary
-from tests.services import Service
-from tests.waiting import LIMIT, until
+from tests.support.authorities import Ca
+from tests.support.free_ports import free_port
+from tests.support.process_state import leaves_no_trace
+from tests.support.real_etcd import PATIENCE, binary
+from tests.support.services import Service
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 TLS_FILES = ("ca.crt", "proxy.crt", "proxy.key")

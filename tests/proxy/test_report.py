@@ -11,10 +11,10 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.units import iso
 from etcdmesos.version import VERSION
-from tests.authorities import Ca
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary
-from tests.waiting import until
+from tests.support.authorities import Ca
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, binary
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -6,7 +6,7 @@ from hypothesis.stateful import precondition, rule
 
 from etcdmesos.statemachine.step import Command, CommandDone, TimerFired
 from etcdmesos.statemachine.testing import faulty_world
-from tests.testers import bell
+from tests.statemachine.testers import bell
 
 
 @frozen

@@ -10,8 +10,8 @@ from etcdmesos.statemachine.context import Durable, Saved
 from etcdmesos.statemachine.record_file import RecordFile
 from etcdmesos.statemachine.step import Command, CommandDone
 from etcdmesos.statemachine.testing import faulty_world
-from tests import pages
-from tests.testers import bell
+from tests.statemachine.testers import bell
+from tests.support import pages
 
 PAGE = Path(__file__).parent / "statemachine-87afa97.md"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cluster.state.codec import decode, encode
-from tests.fetching import released_executables
+from tests.support.fetching import released_executables
 
 pytestmark = pytest.mark.requires.with_args(released_executables)
 

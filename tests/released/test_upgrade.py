@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import VERSION
-from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import Certificates
@@ -16,7 +15,8 @@ from tests.end_to_end.restores import logged
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import Writer
-from tests.fetching import locked_versions
+from tests.support.age_keys import Key
+from tests.support.fetching import locked_versions
 
 ROOT = Path(__file__).parents[2]
 RELEASE = "a09f743"

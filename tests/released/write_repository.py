@@ -20,9 +20,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.age_keys import Key
-from tests.free_ports import block_of_ports, free_port
-from tests.waiting import until
+from tests.support.age_keys import Key
+from tests.support.free_ports import block_of_ports, free_port
+from tests.support.waiting import until
 
 
 @contextmanager

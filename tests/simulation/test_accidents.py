@@ -8,8 +8,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation import data_losses, plain_moments
-from tests.simulation.worst_moments import phase
+from tests.simulation.scenarios import data_losses, plain_moments
+from tests.simulation.scenarios.worst_moments import phase
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from etcdmesos.simulation.planted import registered
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import BACKED_UP, lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 Story = Callable[[World], None]
 

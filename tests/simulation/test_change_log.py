@@ -10,8 +10,8 @@ from etcdmesos.cluster.state.commands import DestroyVolumes
 from etcdmesos.cluster.state.events import BackupChecked
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation import log_moments
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios import log_moments
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 @pytest.mark.parametrize("story", log_moments.ALL, ids=lambda story: story.__name__)

@@ -9,8 +9,8 @@ import pytest
 from attrs import evolve, frozen
 
 from etcdmesos.errors import SaveConflict, SaveUnknown, StoreError
-from etcdmesos.simulation.clock import Clock
-from etcdmesos.simulation.core_host import CoreHost
+from etcdmesos.simulation.engine.clock import Clock
+from etcdmesos.simulation.engine.core_host import CoreHost
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from etcdmesos.cluster.health.availability import availability
-from etcdmesos.simulation.etcd.state import CORRUPT
 from etcdmesos.simulation.schedule import settle, uninstall
+from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 from etcdmesos.simulation.world import World
-from tests.simulation import corruption_moments as moments
-from tests.simulation.corruption_moments import DAMAGED, compared, damage, etcd_of
-from tests.simulation.outside_moments import a_cluster_is_let_go
-from tests.simulation.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios import corruption_moments as moments
+from tests.simulation.scenarios.corruption_moments import DAMAGED, compared, damage, etcd_of
+from tests.simulation.scenarios.outside_moments import a_cluster_is_let_go
+from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
 
 
 def with_wrong_values(world: World) -> set[str]:

@@ -8,8 +8,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
-from tests.simulation.worst_moments import durable
+from tests.simulation.scenarios.disk_moments import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.worst_moments import durable
 
 
 @pytest.mark.parametrize("seconds", [20.0, 120.0, 700.0])

@@ -17,11 +17,11 @@ from etcdmesos.protocol.orders import (
     Tool,
     encode,
 )
-from etcdmesos.simulation.etcd.data_directory import DataDirectory
-from etcdmesos.simulation.etcd.process import EtcdProcess
-from etcdmesos.simulation.executor_host import ExecutorHost
-from tests.simulation.mesos.test_together import healthy
-from tests.simulation.mesos.together import Together
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
+from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
+from tests.simulation.simulated.mesos.test_together import healthy
+from tests.simulation.simulated.mesos.together import Together
 
 TOOL = Tool(name="etcdutl", url="http://s/etcdutl", sha256="0")
 

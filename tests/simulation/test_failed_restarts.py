@@ -8,7 +8,7 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.worst_moments import durable, healthy, reach
+from tests.simulation.scenarios.worst_moments import durable, healthy, reach
 
 
 def ports_are_taken(count: int) -> World:

@@ -12,7 +12,7 @@ from etcdmesos.simulation.faults import Fault
 from etcdmesos.simulation.faults.gray import MemberDistant, SchedulerStarved, delay_disks, starve
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.gray_moments import (
+from tests.simulation.scenarios.gray_moments import (
     UNTIL_HEALED,
     a_followers_disk_hangs,
     all_disks_are_slow,

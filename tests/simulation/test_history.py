@@ -23,7 +23,7 @@ from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.simulation.facts import Fact, Stepped
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.world import World
-from tests.browser import browser, needs_browser
+from tests.support.browser import browser, needs_browser
 
 HOUR = 3600.0
 QUIET = Options(

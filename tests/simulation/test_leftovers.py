@@ -9,8 +9,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.leftover_moments import AHEAD, a_partition_heals, the_power_returns
-from tests.simulation.worst_moments import durable, phase
+from tests.simulation.scenarios.leftover_moments import AHEAD, a_partition_heals, the_power_returns
+from tests.simulation.scenarios.worst_moments import durable, phase
 
 BACKUPS = {"backup_interval": 1800.0}
 VOLUMES = {"volume_size": 4096.0}

@@ -15,7 +15,7 @@ from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
-from tests.simulation.lost_record_moments import (
+from tests.simulation.scenarios.lost_record_moments import (
     RESEED_TIMEOUT,
     a_minority_returns_beside_a_newer_backup,
     an_old_majority_returns_first,
@@ -26,7 +26,7 @@ from tests.simulation.lost_record_moments import (
     reseed_without_two,
     the_operator_waits_for_advice,
 )
-from tests.simulation.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
 
 
 def status(world: World) -> str:

@@ -6,7 +6,7 @@ import pickle
 
 from etcdmesos.cluster.observe.tasks import MAX_FORMER_TASKS
 from etcdmesos.simulation.world import World
-from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
 
 
 def replaced(world: World, count: int) -> int:

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.faults.operations import LESS, MachineScheduled
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.worst_moments import (
+from tests.simulation.scenarios.worst_moments import (
     begin_a_rollout,
     by_name,
     cpus,

@@ -7,8 +7,12 @@ import pytest
 from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation.lost_record_moments import member_hosts, on_volumes, reseed_without_two
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.lost_record_moments import (
+    member_hosts,
+    on_volumes,
+    reseed_without_two,
+)
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 def roll_back_in_power_cut(world: World, save: int, back: list[str], *, new_master: bool) -> None:

@@ -20,7 +20,8 @@ from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.planted.registry import replacing
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
-from tests.simulation import (
+from tests.simulation.recorded_seeds import without_comparisons
+from tests.simulation.scenarios import (
     corruption_moments,
     data_losses,
     gray_moments,
@@ -28,14 +29,14 @@ from tests.simulation import (
     plain_moments,
     proxy_moments,
 )
-from tests.simulation.address_moments import the_newest_copies_are_readdressed
-from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
-from tests.simulation.leftover_moments import a_partition_heals
-from tests.simulation.lost_record_moments import (
+from tests.simulation.scenarios.address_moments import the_newest_copies_are_readdressed
+from tests.simulation.scenarios.disk_moments import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.scenarios.leftover_moments import a_partition_heals
+from tests.simulation.scenarios.lost_record_moments import (
     a_minority_returns_beside_a_newer_backup,
     the_operator_waits_for_advice,
 )
-from tests.simulation.mesos_moments import (
+from tests.simulation.scenarios.mesos_moments import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
     a_namesake_is_hidden,
@@ -43,11 +44,11 @@ from tests.simulation.mesos_moments import (
     nobody_asks_to_leave_a_machine,
     users_meet_certificates,
 )
-from tests.simulation.outside_moments import (
+from tests.simulation.scenarios.outside_moments import (
     a_cluster_is_taken_in,
     the_last_one_outside_is_away,
 )
-from tests.simulation.rare_moments import (
+from tests.simulation.scenarios.rare_moments import (
     a_joiner_loses_its_agent,
     a_seed_finds_no_room,
     a_takeover_is_contested,
@@ -62,15 +63,14 @@ from tests.simulation.rare_moments import (
     two_are_dead,
     what_was_given_up_comes_back,
 )
-from tests.simulation.recorded_seeds import without_comparisons
-from tests.simulation.returning_data import (
+from tests.simulation.scenarios.returning_data import (
     disks_are_mounted_late,
     the_declared_dead_return_after_a_restore,
     volumes_return_after_the_record_is_lost,
     volumes_return_during_a_restore,
 )
-from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back
-from tests.simulation.worst_moments import (
+from tests.simulation.scenarios.undo_moments import a_busy_cluster_is_rolled_back
+from tests.simulation.scenarios.worst_moments import (
     a_removal_is_in_flight,
     a_restart_would_cost_the_quorum,
     a_rollout_is_undone,

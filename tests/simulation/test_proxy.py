@@ -7,14 +7,14 @@ import pytest
 from etcdmesos.simulation.faults.proxy import ProxyRestarted
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
-from tests.simulation.proxy_moments import (
+from tests.simulation.scenarios.proxy_moments import (
     a_proxy_starts_without_a_record,
     behind_a_proxy,
     next_write,
     schedulers_swap_addresses,
     the_cluster_is_replaced_behind_a_firewall,
 )
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 RESTART = ProxyRestarted(pick=0, seconds=0.0)
 

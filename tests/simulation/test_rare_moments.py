@@ -8,8 +8,8 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation import mesos_moments, outside_moments, rare_moments
-from tests.simulation.worst_moments import durable, phase
+from tests.simulation.scenarios import mesos_moments, outside_moments, rare_moments
+from tests.simulation.scenarios.worst_moments import durable, phase
 
 FIRST, SECOND = 1, 2
 """Generations: the cluster goes on, or another one was begun in its place."""

@@ -8,8 +8,8 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.corruption_moments import a_value_changes
-from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
+from tests.simulation.scenarios.corruption_moments import a_value_changes
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
 
 
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:

@@ -8,7 +8,6 @@ import pytest
 
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
-from etcdmesos.simulation.backups.storage import PARTY
 from etcdmesos.simulation.faults.recoveries import (
     BackupRots,
     at_stage,
@@ -16,9 +15,10 @@ from etcdmesos.simulation.faults.recoveries import (
 )
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.simulated.backups.storage import PARTY
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.worst_moments import durable, healthy, phase, reach
+from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
 
 WITHIN = 120.0
 FETCHING = 2

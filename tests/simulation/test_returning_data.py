@@ -10,9 +10,9 @@ from etcdmesos.simulation.faults.majorities import hosts
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation import returning_data as scenarios
-from tests.simulation.returning_data import FULL_AGENTS, VOLUMES, mount_all, without_disks
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios import returning_data as scenarios
+from tests.simulation.scenarios.returning_data import FULL_AGENTS, VOLUMES, mount_all, without_disks
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 def assert_restarted(world: World) -> None:

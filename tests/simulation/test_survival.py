@@ -9,7 +9,7 @@ import pytest
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation.survival import DoesNotStart, survival_report
-from tests.pages import blocks
+from tests.support.pages import blocks
 
 BACKUPS = {"backup_url": "s3://backups/etcd"}
 ZOOKEEPER = {"zk_framework_persist": "zk://zk1:2181/etcd"}

@@ -7,9 +7,9 @@ import pytest
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.simulation.schedule import settle
-from tests.simulation import corruption_moments as moments
-from tests.simulation.log_moments import followed
-from tests.simulation.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios import corruption_moments as moments
+from tests.simulation.scenarios.log_moments import followed
+from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
 
 
 def has_marks(world):

@@ -7,7 +7,7 @@ import pytest
 
 from etcdmesos.simulation.accidents import ACCIDENTS
 from etcdmesos.simulation.judging import ImpossibleWorld
-from tests.pages import blocks
+from tests.support.pages import blocks
 
 
 @pytest.fixture

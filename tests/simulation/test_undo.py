@@ -11,8 +11,12 @@ from etcdmesos.cluster.status.restore import describe_restore
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.world import World
-from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back, busy_cluster, roll_back
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.scenarios.undo_moments import (
+    a_busy_cluster_is_rolled_back,
+    busy_cluster,
+    roll_back,
+)
+from tests.simulation.scenarios.worst_moments import durable, phase, reach
 
 
 def assert_serves_the_first_clusters_writes(world: World) -> None:

@@ -18,12 +18,12 @@ from etcdmesos.simulation.oracles.writes import unfinished
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.address_moments import (
+from tests.simulation.scenarios.address_moments import (
     readdress,
     the_newest_copies_are_readdressed,
     written_to,
 )
-from tests.simulation.worst_moments import by_name, durable, phase, reach
+from tests.simulation.scenarios.worst_moments import by_name, durable, phase, reach
 
 AT_ONCE = 50.0
 """Seconds: far less than -reseed-timeout."""

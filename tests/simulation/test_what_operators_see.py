@@ -18,12 +18,12 @@ from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import AcknowledgeAsked, RestartAsked, RolloutAsked
 from etcdmesos.cluster.status import v1
-from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
+from tests.simulation.scenarios.worst_moments import LESS, phase, reach
 from tests.simulation.test_history import ToldWorld
-from tests.simulation.worst_moments import LESS, phase, reach
 
 PROBE = 3.0
 """Seconds: the interval of the probes, and the client's pause between two writes."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.simulation.schedule import settle
-from tests.simulation.worst_moments import (
+from tests.simulation.scenarios.worst_moments import (
     AHEAD,
     a_removal_is_in_flight,
     a_restart_would_cost_the_quorum,

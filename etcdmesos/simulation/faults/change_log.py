@@ -9,10 +9,10 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups.moment import Moment
-from etcdmesos.simulation.backups.storage import PARTY
-from etcdmesos.simulation.etcd.log import Kind
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.recoveries import kill_everybody
+from etcdmesos.simulation.simulated.backups.storage import PARTY
+from etcdmesos.simulation.simulated.etcd.log import Kind
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, ClassVar
 
 from attrs import frozen
 
-from etcdmesos.simulation.etcd.state import CORRUPT
 from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.etcd import EtcdProcess
+    from etcdmesos.simulation.simulated.etcd import EtcdProcess
     from etcdmesos.simulation.world import World
 
 ALARMS = ("none", "none", "none", "unnamed", "right", "wrong")

@@ -9,8 +9,8 @@ from attrs import frozen
 from etcdmesos.simulation.faults.base import Fault, chosen
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.etcd import EtcdProcess
-    from etcdmesos.simulation.hosts import Host
+    from etcdmesos.simulation.engine.hosts import Host
+    from etcdmesos.simulation.simulated.etcd import EtcdProcess
     from etcdmesos.simulation.world import World
 
 

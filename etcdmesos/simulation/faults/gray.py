@@ -13,7 +13,7 @@ from attrs import frozen
 from etcdmesos.simulation.faults.base import Fault, chosen
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.hosts import Host
+    from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
 EXTRA_SECONDS = (10.0, 45.0, 90.0, 150.0, 420.0)

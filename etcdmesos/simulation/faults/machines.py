@@ -9,10 +9,10 @@ from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.recoveries import kill_everybody
-from etcdmesos.simulation.mesos.master import MASTER
+from etcdmesos.simulation.simulated.mesos.master import MASTER
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.executor_host import ExecutorHost
+    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
 

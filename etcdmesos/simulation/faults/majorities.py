@@ -12,7 +12,7 @@ from attrs import frozen
 from etcdmesos.simulation.faults.base import Fault, chosen
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.executor_host import ExecutorHost
+    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
 T = TypeVar("T")

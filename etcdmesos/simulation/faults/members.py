@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.cluster.state.commands import AddLearner, PromoteLearner, RemoveMember
+from etcdmesos.simulation.engine.network import Exchange, Message, address_of
 from etcdmesos.simulation.faults.base import Fault, chosen
-from etcdmesos.simulation.network import Exchange, Message, address_of
 from etcdmesos.statemachine.step import Command
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.etcd import EtcdProcess
-    from etcdmesos.simulation.executor_host import ExecutorHost
+    from etcdmesos.simulation.simulated.etcd import EtcdProcess
+    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
 CHANGES = (AddLearner, PromoteLearner, RemoveMember)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from etcdmesos.simulation.engine.network import Message
 from etcdmesos.simulation.faults.base import Fault, chosen
-from etcdmesos.simulation.network import Message
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World

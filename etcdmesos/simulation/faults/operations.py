@@ -11,7 +11,7 @@ from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.masters import ask_to_leave, schedule, unschedule
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.hosts import Host
+    from etcdmesos.simulation.engine.hosts import Host
     from etcdmesos.simulation.world import World
 
 SLOWLY = 4.0

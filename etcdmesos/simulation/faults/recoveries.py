@@ -9,9 +9,9 @@ from attrs import frozen
 
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, SendMessage, VerifyBackup
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.backups.storage import PARTY
 from etcdmesos.simulation.faults.base import HITS, Fault, at_order, chosen, hit
 from etcdmesos.simulation.faults.majorities import hosts, kill_a_majority, long_enough, majority
+from etcdmesos.simulation.simulated.backups.storage import PARTY
 from etcdmesos.statemachine.step import Command
 
 if TYPE_CHECKING:

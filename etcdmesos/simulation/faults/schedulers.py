@@ -16,12 +16,12 @@ from etcdmesos.cluster.state.commands import (
     RemoveMember,
 )
 from etcdmesos.simulation.faults.base import Fault
-from etcdmesos.simulation.mesos.master import MASTER as MASTER_ADDRESS
-from etcdmesos.simulation.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
+from etcdmesos.simulation.simulated.mesos.master import MASTER as MASTER_ADDRESS
+from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
 from etcdmesos.statemachine.step import Command
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.scheduler_host import SchedulerHost
+    from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
     from etcdmesos.simulation.world import World
 
 

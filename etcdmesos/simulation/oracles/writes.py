@@ -23,10 +23,10 @@ from etcdmesos.simulation.facts import (
     Stepped,
 )
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.operator import RESEED_WAITED_FOR
 from etcdmesos.simulation.oracles.books import Books, oracle
 from etcdmesos.simulation.oracles.restore_books import backup_order
 from etcdmesos.simulation.oracles.told import readdressed_members
+from etcdmesos.simulation.simulated.operator import RESEED_WAITED_FOR
 
 
 @oracle(Invariant.RESEED, Settled)

@@ -9,9 +9,9 @@ from etcdmesos.executor.controller import ACTIONS, CONDITIONS
 from etcdmesos.executor.events import EtcdExited
 from etcdmesos.executor.model import Context, Process, StatusContent
 from etcdmesos.executor.plans import member_arguments
-from etcdmesos.simulation.executor_host import AskPeers
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import executor_with, planted
+from etcdmesos.simulation.simulated.executor.host import AskPeers
 from etcdmesos.statemachine.step import CommandDone, CommandFailed
 
 

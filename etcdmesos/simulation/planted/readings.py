@@ -15,10 +15,10 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.simulation.etcd.world import Done, EtcdClient
-from etcdmesos.simulation.network import CallFailure
+from etcdmesos.simulation.engine.network import CallFailure
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import ClusterStep, planted, scheduler_with
+from etcdmesos.simulation.simulated.etcd.world import Done, EtcdClient
 from etcdmesos.statemachine.step import CommandFailed, Event
 from etcdmesos.statemachine.step import Step as CoreStep
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from etcdmesos.simulation.configuration import TARGET
 from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.simulated.scheduler.configuration import TARGET
 from etcdmesos.simulation.survival.experiment import TIME_LIMIT, DoesNotStart, Effects, measure
 
 ACCEPTABLE_OUTAGE = 30.0

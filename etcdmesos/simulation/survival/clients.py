@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.simulation.etcd import EtcdClient, EtcdProcess
+from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.world import World
 
 WRITE_INTERVAL = 1.0

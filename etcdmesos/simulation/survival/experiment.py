@@ -14,9 +14,9 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.simulation.facts import BackupCounts, Fact, Stepped
 from etcdmesos.simulation.judging import ImpossibleWorld, Runaway, Violation
-from etcdmesos.simulation.operator import PARTY
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import healthy
+from etcdmesos.simulation.simulated.operator import PARTY
 from etcdmesos.simulation.survival.clients import Client, two_clusters_served
 from etcdmesos.simulation.survival.failures import CUT_OFF_CLIENT, FAILURES
 from etcdmesos.simulation.world import World

@@ -9,10 +9,10 @@ from functools import partial
 
 from attrs import frozen
 
-from etcdmesos.simulation.configuration import record_is_in_zookeeper
-from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.faults.gray import delay_disks
 from etcdmesos.simulation.faults.machines import erase_data
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.scheduler.configuration import record_is_in_zookeeper
 from etcdmesos.simulation.world import World
 
 OUTAGE = 420.0

@@ -8,11 +8,11 @@ from attrs import evolve, frozen
 
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
+from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.survival.advice import Advice, find_advice, severity
 from etcdmesos.simulation.survival.experiment import Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
-from etcdmesos.simulation.workers import parallel_map
 
 AGENTS, ZONES, SEEDS = 6, 3, 3
 """The defaults."""

@@ -9,14 +9,14 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.state.record import Record, Step
-from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.faults.change_log import OperatorCloses
 from etcdmesos.simulation.faults.operations import MembersRolledOn
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
 
 if TYPE_CHECKING:
-    from etcdmesos.simulation.executor_host import ExecutorHost
+    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
 
 __all__ = ["LOGGED", "OPERATIONS", "Operation", "lose_all_but_one_that_lags", "lose_data"]

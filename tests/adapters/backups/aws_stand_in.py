@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager
 from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from tests.quiet_server import QuietServer
+from tests.support.quiet_server import QuietServer
 
 ROLE_KEY = "key-of-the-role"
 PAGE = 10

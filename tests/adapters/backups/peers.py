@@ -20,7 +20,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from attrs import define, field
 
-from tests.quiet_server import QuietServer
+from tests.support.quiet_server import QuietServer
 
 TOKEN = "Bearer planted-http-secret"
 UPLOAD_TOKEN = "Bearer planted-upload-secret"

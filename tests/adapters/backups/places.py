@@ -14,7 +14,6 @@ from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.targets.target_url import Access, TargetUrl, opener
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.protocol.orders import Means, UploadTarget
-from tests import real_swift
 from tests.adapters.backups.peers import (
     TOKEN,
     UPLOAD_TOKEN,
@@ -23,7 +22,8 @@ from tests.adapters.backups.peers import (
     WebHdfsHandler,
     file_server,
 )
-from tests.real_swift import BUCKET, KEY, SECRET, SwiftServer
+from tests.support import real_swift
+from tests.support.real_swift import BUCKET, KEY, SECRET, SwiftServer
 
 CLUSTER = "demo"
 LIMITS = Limits(idle=60.0, total=60.0)

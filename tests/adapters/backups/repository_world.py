@@ -19,7 +19,7 @@ from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Branch, Encryption, Manifest, encrypted
 from etcdmesos.change_log.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.etcd import buckets
-from tests.age_keys import Key
+from tests.support.age_keys import Key
 
 KEYS = (Key.new(), Key.new())
 

@@ -16,7 +16,7 @@ from xml.etree import ElementTree
 
 from attrs import define, field, frozen
 
-from tests.quiet_server import QuietServer
+from tests.support.quiet_server import QuietServer
 
 NO_CHECKSUM = (
     "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object "

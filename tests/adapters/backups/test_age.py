@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.backups import age
-from tests import age_keys
-from tests.age_keys import Key, needs_age
-from tests.waiting import until
+from tests.support import age_keys
+from tests.support.age_keys import Key, needs_age
+from tests.support.waiting import until
 
 KEY, OTHER = Key.new(), Key.new()
 OURS = age.PrivateKeys(read=lambda: (KEY.private,))

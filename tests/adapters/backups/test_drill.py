@@ -20,10 +20,10 @@ from etcdmesos.cluster.state.commands import DrillBackup
 from etcdmesos.cluster.state.events import CommandFailed
 from tests.adapters.etcd.test_hashing import hashed
 from tests.cluster import backed_up
-from tests.damage import break_entry, overwrite
 from tests.end_to_end.json_api import call, put
-from tests.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
-from tests.waiting import until
+from tests.support.damage import break_entry, overwrite
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 NAME = backed_up.name_at(0)

@@ -38,7 +38,7 @@ from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.adapters.backups.places import CLUSTER, LIMITS, PLACES, access, snapshot_like, target_of
 from tests.adapters.backups.test_targets import NOW, ORIGIN, content, manifest
 from tests.adapters.restore.lending import Backups, Scheduler, fetch_of, fetched
-from tests.age_keys import Key
+from tests.support.age_keys import Key
 
 pytestmark = pytest.mark.real
 

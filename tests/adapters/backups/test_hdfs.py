@@ -20,7 +20,7 @@ from etcdmesos.adapters.backups.upload import send
 from etcdmesos.config.target import TargetConfig, target_access
 from tests.adapters.backups.peers import USER, FileServer, Handler, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, LIMITS, access, snapshot_like, target_of
-from tests.free_ports import free_port
+from tests.support.free_ports import free_port
 
 SENT = snapshot_like(300_000)
 

@@ -17,7 +17,7 @@ from etcdmesos.adapters.backups.targets import calls
 from tests.adapters.backups.peers import TOKEN, USER, Handler, WebHdfsHandler, file_server
 from tests.adapters.backups.places import access, s3_place, target_of
 from tests.adapters.backups.s3_front import s3_front
-from tests.free_ports import free_port
+from tests.support.free_ports import free_port
 
 pytestmark = [pytest.mark.real, pytest.mark.usefixtures("quick_retries")]
 

@@ -21,7 +21,7 @@ from tests.adapters.backups.places import CLUSTER, LIMITS, access, snapshot_like
 from tests.adapters.backups.places import with_a_bucket as store
 from tests.adapters.backups.s3_front import NO_CHECKSUM, S3Front, s3_front
 from tests.adapters.restore.lending import Backups
-from tests.real_swift import BUCKET, KEY, SECRET
+from tests.support.real_swift import BUCKET, KEY, SECRET
 
 pytestmark = pytest.mark.real
 

@@ -17,7 +17,7 @@ from etcdmesos.backups.changes import Extent
 from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
 from tests.adapters.backups.s3_front import S3Front, s3_front
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

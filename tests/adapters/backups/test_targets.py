@@ -22,8 +22,8 @@ from tests.adapters.backups.peers import TOKEN, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, send, snapshot_like, target_of
 from tests.adapters.etcd.peers import answering, peer
 from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
-from tests.free_ports import free_port
-from tests.real_swift import BUCKET, KEY
+from tests.support.free_ports import free_port
+from tests.support.real_swift import BUCKET, KEY
 
 pytestmark = pytest.mark.real
 

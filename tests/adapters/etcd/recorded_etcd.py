@@ -15,8 +15,8 @@ from etcdmesos.adapters.etcd.grpc_call import messages
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.backups.changes import Change, Revision
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
-from tests.waiting import LIMIT, until
+from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
+from tests.support.waiting import LIMIT, until
 
 ALL_KEYS = {1: b"\0", 2: b"\0"}
 _QUICK_ELECTION = ("--heartbeat-interval=5", "--election-timeout=50")

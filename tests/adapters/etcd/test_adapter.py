@@ -31,9 +31,9 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.etcd.members import Alarm
 from tests.adapters.etcd.peers import answering, peer, post
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd.client import client_of, list_members
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.etcd.user import EtcdUser
-from tests.real_etcd import (
+from tests.support.real_etcd import (
     PATIENCE,
     VERSIONS,
     EtcdCluster,
@@ -29,7 +29,7 @@ from tests.real_etcd import (
     etcd_cluster,
     etcdctl,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

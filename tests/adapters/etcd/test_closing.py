@@ -9,8 +9,8 @@ import pytest
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
-from tests.waiting import until
+from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
 

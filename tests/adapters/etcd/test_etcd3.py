@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real_etcd import etcd_cluster
+from tests.support.real_etcd import etcd_cluster
 
 PROGRAM = """
 import sys

@@ -17,10 +17,10 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS, Alarm, FoundMember, V2Api
 from etcdmesos.statemachine.step import CommandDone
-from tests.free_ports import free_port
-from tests.old_etcd import new_ca, old_member, old_tls
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcdctl
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.old_etcd import new_ca, old_member, old_tls
+from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcdctl
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

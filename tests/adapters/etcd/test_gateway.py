@@ -19,9 +19,9 @@ from etcdmesos.etcd.errors import is_auth_or_tls_error
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.end_to_end.json_api import put
-from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -12,10 +12,10 @@ from etcdmesos.adapters.etcd.port import EtcdHashing
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.etcd.hashes import compare
-from tests.damage import overwrite
 from tests.end_to_end.json_api import call, coded, put
-from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
-from tests.waiting import until
+from tests.support.damage import overwrite
+from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -19,8 +19,8 @@ from etcdmesos.cluster.state.events import MemberDefragmented
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, Event
 from tests.adapters.etcd.peers import peer
-from tests.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
-from tests.waiting import LIMIT
+from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
+from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 

@@ -17,9 +17,9 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
-from tests.gray_failures import slow_disk, slow_disk_blocker
-from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
-from tests.waiting import until
+from tests.support.gray_failures import slow_disk, slow_disk_blocker
+from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

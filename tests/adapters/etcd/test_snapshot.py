@@ -17,9 +17,9 @@ from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.etcd_files.snapshot_hash import HASH_BYTES
 from tests.adapters.etcd.grpc_peer import Answer, framed, serving
 from tests.adapters.etcd.peers import answering, peer, post
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary, etcd_cluster
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.support.waiting import until
 
 DATABASE = bytes(range(256)) * 1024
 DIGEST = hashlib.sha256(DATABASE).digest()

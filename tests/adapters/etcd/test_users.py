@@ -25,8 +25,15 @@ from etcdmesos.cluster.state.events import CommandFailed, MemberProbed, Progress
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import Fsyncs
 from tests.adapters.etcd.peers import answering, peer, post
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, enable_users, etcd_cluster, etcdctl
-from tests.waiting import until
+from tests.support.real_etcd import (
+    PATIENCE,
+    VERSIONS,
+    EtcdCluster,
+    enable_users,
+    etcd_cluster,
+    etcdctl,
+)
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -24,8 +24,8 @@ from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.cli import ctl
 from etcdmesos.errors import EtcdMesosError
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, etcd_cluster
-from tests.waiting import LIMIT, until
+from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, etcd_cluster
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 

@@ -15,7 +15,7 @@ from etcdmesos.backups.changes import Revision, RevisionCompacted
 from etcdmesos.errors import EtcdMesosError
 from tests.adapters.etcd.grpc_peer import Answer, framed, serving
 from tests.adapters.etcd.peers import peer
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 rpc: Any = etcdrpc
 CLUSTER = 7

@@ -12,7 +12,7 @@ from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import grpc
 from etcdmesos.adapters.etcd.http import Deadline
 from etcdmesos.adapters.etcd.watched_member import WatchedMember
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 
 class Member:

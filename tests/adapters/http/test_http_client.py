@@ -19,9 +19,9 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from tests.adapters.etcd.peers import answering, peer
-from tests.free_ports import free_port
-from tests.name_servers import name_servers
-from tests.waiting import until
+from tests.support.free_ports import free_port
+from tests.support.name_servers import name_servers
+from tests.support.waiting import until
 
 PATIENT = Limits(total=60.0)
 CERTIFICATE = Path(__file__).parents[1] / "backups" / "localhost.pem"

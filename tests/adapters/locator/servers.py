@@ -10,7 +10,7 @@ from etcdmesos.cluster.tasks.labels import labels_of
 from tests.adapters.mesos.scripted_master import Peer, ScriptedMaster
 from tests.cluster import make
 from tests.locator.make import stats
-from tests.real_etcd import EtcdCluster
+from tests.support.real_etcd import EtcdCluster
 
 SUMMARY, STATE, OLD_STATE = "/state-summary", "/state", "/state.json"
 TASKS = "/tasks?framework_id=fw-1&limit=10000"

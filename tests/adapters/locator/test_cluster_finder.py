@@ -29,9 +29,9 @@ from tests.adapters.locator.servers import (
     task,
     url_of,
 )
-from tests.free_ports import free_port
 from tests.locator.make import stats
-from tests.real_etcd import VERSIONS, EtcdCluster, etcd_cluster
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import VERSIONS, EtcdCluster, etcd_cluster
 
 pytestmark = pytest.mark.real
 

@@ -21,12 +21,19 @@ from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.proxy.model import CheckMember
 from etcdmesos.proxy.routing import Condition, Endpoint
-from tests import real_zookeeper
 from tests.adapters.locator.servers import Server, id_of, master, scheduler, url_of
-from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, EtcdCluster, EtcdProcess, enable_users, etcd_cluster, etcdctl
-from tests.tls_front import TlsFront, tls_front
-from tests.waiting import LIMIT, until
+from tests.support import real_zookeeper
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import (
+    VERSIONS,
+    EtcdCluster,
+    EtcdProcess,
+    enable_users,
+    etcd_cluster,
+    etcdctl,
+)
+from tests.support.tls_front import TlsFront, tls_front
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 

@@ -18,7 +18,7 @@ from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Event, Subscribed
 from tests.adapters.mesos.scripted_master import ScriptedMaster
-from tests.waiting import TimedOut
+from tests.support.waiting import TimedOut
 
 E = TypeVar("E", bound=Event)
 

@@ -26,8 +26,8 @@ from etcdmesos.mesos.resources import Claim, as_reserved, as_volume, take_scalar
 from etcdmesos.mesos.tasks import TaskState
 from tests.adapters.mesos.conftest import FRAMEWORK, Posted, Schedulers
 from tests.adapters.mesos.test_calls import TASK
-from tests.embedded.scheduler import post_json
-from tests.real_mesos import mesos, needed
+from tests.local_mesos.embedded.scheduler import post_json
+from tests.support.real_mesos import mesos, needed
 
 E = TypeVar("E", bound=Event)
 

@@ -27,7 +27,7 @@ from tests.adapters.mesos.scripted_master import (
     offer,
     subscribed_event,
 )
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 NEW = Subscribe(framework_id="")
 

@@ -18,7 +18,7 @@ from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.adapters.mesos.sandbox_reading import PIECE_BYTES, Piece, Sandboxes
 from etcdmesos.mesos.master_state import summarize_stderr
-from tests.tls_front import tls_front
+from tests.support.tls_front import tls_front
 
 FETCHED = "I1122 07:38:13.600359  1639 fetcher.cpp:618] Fetched 'http://127.0.0.1:8099/exe.py'\n"
 NOTE = "at=2026-12-22T03:15:19.748Z level=INFO where=etcdmesos.executor msg=note "

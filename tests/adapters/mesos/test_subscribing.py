@@ -34,8 +34,8 @@ from tests.adapters.mesos.scripted_master import (
     subscribe_and_hold,
 )
 from tests.cli.scheduler_setups import setup_of
-from tests.name_servers import name_servers
-from tests.tls_front import tls_front
+from tests.support.name_servers import name_servers
+from tests.support.tls_front import tls_front
 
 NEW = Subscribe(framework_id="")
 QUICK = Limits(subscribe_seconds=0.4)

@@ -28,11 +28,11 @@ from etcdmesos.executor.commands import WriteExtended
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event
 from tests.adapters.backups.places import CLUSTER
-from tests.adapters.etcd.test_rewrite import LAST, put
-from tests.adapters.etcd.test_rewrite import snapshot as snapshot
+from tests.adapters.etcd_files.test_rewrite import LAST, put
+from tests.adapters.etcd_files.test_rewrite import snapshot as snapshot
 from tests.adapters.restore.lending import Backups, served
 from tests.executor.reseeds import extend
-from tests.waiting import LIMIT
+from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 ID = ""

@@ -18,8 +18,8 @@ from etcdmesos.cluster.state.events import BackupDamaged
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.peers import post
 from tests.adapters.restore.lending import Backups, Scheduler, fetch_of, fetched, scheduler
-from tests.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
-from tests.waiting import LIMIT
+from tests.support.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
+from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 

@@ -17,7 +17,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, KeyRestoreOptions, Kind
 from etcdmesos.etcd import paging
-from tests.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
+from tests.support.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
 
 pytestmark = pytest.mark.real
 

@@ -13,10 +13,10 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.recorded_etcd import running
-from tests.adapters.etcd.test_rewrite_on_etcd import assert_usable
+from tests.adapters.etcd_files.test_rewrite_on_etcd import assert_usable
 from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
 from tests.adapters.restore.test_saved import tools_of
-from tests.real_etcd import VERSIONS, etcdctl
+from tests.support.real_etcd import VERSIONS, etcdctl
 
 pytestmark = pytest.mark.real
 

@@ -15,8 +15,8 @@ from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.statemachine.ports import ErasableStore
-from tests import real_zookeeper
 from tests.adapters.stores.simulated import InSimulation
+from tests.support import real_zookeeper
 
 
 class Place(Protocol):

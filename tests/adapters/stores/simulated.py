@@ -12,12 +12,12 @@ from typing import Any
 
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import StoreError
-from etcdmesos.simulation.channel import Channels
-from etcdmesos.simulation.clock import Clock, ProcessClock
-from etcdmesos.simulation.network import Network
-from etcdmesos.simulation.zookeeper.client import Client
-from etcdmesos.simulation.zookeeper.record_store import ZooKeeperRecord
-from etcdmesos.simulation.zookeeper.service import Create, SetData, Transaction, ZooKeeper
+from etcdmesos.simulation.engine.channel import Channels
+from etcdmesos.simulation.engine.clock import Clock, ProcessClock
+from etcdmesos.simulation.engine.network import Network
+from etcdmesos.simulation.simulated.zookeeper.client import Client
+from etcdmesos.simulation.simulated.zookeeper.record_store import ZooKeeperRecord
+from etcdmesos.simulation.simulated.zookeeper.service import Create, SetData, Transaction, ZooKeeper
 from etcdmesos.statemachine.ports import ErasableStore
 
 

@@ -27,7 +27,7 @@ from etcdmesos.errors import (
     SaveUnknown,
     StoreUnavailable,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
 NEXT = evolve(RECORD, epoch=1)

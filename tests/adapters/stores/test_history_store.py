@@ -11,7 +11,7 @@ import pytest
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import StoreUnavailable
-from tests import real_zookeeper
+from tests.support import real_zookeeper
 
 pytestmark = pytest.mark.real
 

@@ -19,8 +19,8 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import BadUsage, SaveConflict, SaveUnknown, StoreUnavailable
-from tests import real_zookeeper
-from tests.waiting import until
+from tests.support import real_zookeeper
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -23,8 +23,8 @@ from etcdmesos.cluster.state.events import (
     LeadershipLost,
     LeadershipSuspended,
 )
-from tests import real_zookeeper
-from tests.waiting import LIMIT, TimedOut, until
+from tests.support import real_zookeeper
+from tests.support.waiting import LIMIT, TimedOut, until
 
 pytestmark = pytest.mark.real
 

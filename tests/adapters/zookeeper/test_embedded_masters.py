@@ -20,10 +20,10 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Disconnected, Event, OffersReceived, Subscribed
 from etcdmesos.local_mesos.embedded import running
-from tests import real_zookeeper
-from tests.embedded.scheduler import get_json
-from tests.free_ports import is_listening
-from tests.waiting import TimedOut, until
+from tests.local_mesos.embedded.scheduler import get_json
+from tests.support import real_zookeeper
+from tests.support.free_ports import is_listening
+from tests.support.waiting import TimedOut, until
 
 pytestmark = pytest.mark.real
 

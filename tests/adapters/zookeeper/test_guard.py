@@ -17,8 +17,8 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.events import LeadershipGained, RecordExposed
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import StoreForbidden
-from tests import real_zookeeper
-from tests.waiting import until
+from tests.support import real_zookeeper
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

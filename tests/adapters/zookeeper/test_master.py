@@ -12,8 +12,8 @@ import pytest
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster, address_in
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import BadUsage
-from tests import real_zookeeper
-from tests.waiting import until
+from tests.support import real_zookeeper
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

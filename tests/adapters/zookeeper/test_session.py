@@ -21,10 +21,10 @@ from etcdmesos.adapters.zookeeper.client import (
     ZooKeeperTls,
     ZooKeeperUrl,
 )
-from tests import real_zookeeper
-from tests.name_servers import name_servers
-from tests.tls_front import tls_front
-from tests.waiting import LIMIT, until
+from tests.support import real_zookeeper
+from tests.support.name_servers import name_servers
+from tests.support.tls_front import tls_front
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
 

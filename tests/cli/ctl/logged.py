@@ -26,8 +26,8 @@ from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, make_bac
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
 from tests.end_to_end.json_api import call
-from tests.real_etcd import PATIENCE, etcd_cluster, etcdctl
-from tests.waiting import until
+from tests.support.real_etcd import PATIENCE, etcd_cluster, etcdctl
+from tests.support.waiting import until
 
 VERSION = "3.5.30"
 BINARY_KEY, BINARY_VALUE = b"/orders/\xff\x1b[2J", b"\x00\xfe\n"

@@ -15,8 +15,8 @@ from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import Event, OperatorAsked
-from tests.admin_stand import TOKEN, TOKENS
 from tests.cluster.stage_history import StageWithHistory
+from tests.support.admin_stand import TOKEN, TOKENS
 
 CTL = (sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()")
 QUESTION = "Continue? [y/N] "

@@ -22,12 +22,12 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
 from tests.adapters.locator.servers import Server
 from tests.adapters.restore.lending import scheduler
-from tests.age_keys import Key
 from tests.cli.ctl import logged
 from tests.cli.ctl.logged import Stored, at, damage, keys_in, when
 from tests.end_to_end.json_api import keys, put
-from tests.real_etcd import binary, etcd_cluster
-from tests.waiting import LIMIT
+from tests.support.age_keys import Key
+from tests.support.real_etcd import binary, etcd_cluster
+from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 LEADER = {"role": "leader", "why": ""}

@@ -5,8 +5,8 @@ import subprocess
 from contextlib import closing
 
 from tests.adapters.locator.servers import Server
-from tests.admin_stand import TOKEN
 from tests.cli.ctl.operating import CTL
+from tests.support.admin_stand import TOKEN
 
 
 def test_close_prints_the_s3_server_of_its_own_target():

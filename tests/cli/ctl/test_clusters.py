@@ -13,9 +13,9 @@ from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.events import Subscribed
 from tests.adapters.locator.servers import STATE, Server, task
-from tests.admin_stand import TOKEN, scheduler
-from tests.tls_front import TlsFront, tls_front
-from tests.waiting import until
+from tests.support.admin_stand import TOKEN, scheduler
+from tests.support.tls_front import TlsFront, tls_front
+from tests.support.waiting import until
 
 
 @pytest.fixture

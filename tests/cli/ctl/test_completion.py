@@ -11,7 +11,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl import PROGRAM
 from etcdmesos.errors import BadUsage
 from tests.cli.ctl.test_status import HEALTHY, admin
-from tests.waiting import until
+from tests.support.waiting import until
 
 ASK = """
 source "$1"; shift

@@ -10,8 +10,8 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.file_settings import KEYS
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.adapters.locator.servers import Server
-from tests.admin_stand import TOKEN, scheduler
-from tests.tls_front import tls_front
+from tests.support.admin_stand import TOKEN, scheduler
+from tests.support.tls_front import tls_front
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.adapters.locator.servers import Server
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
-from tests.real_etcd import etcd_cluster, etcdctl
+from tests.support.real_etcd import etcd_cluster, etcdctl
 
 NO_QUORUM = "given healthy\netcd etcd-1 leader=none\nunreachable etcd-2 etcd-3\ntick 100"
 VOLUMES_KEPT = """\

@@ -19,9 +19,9 @@ from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.errors import BadUsage
 from tests.adapters.etcd.peers import peer
-from tests.admin_stand import HOLDER, TOKEN, Scheduler, scheduler
-from tests.tls_front import tls_front
-from tests.waiting import until
+from tests.support.admin_stand import HOLDER, TOKEN, Scheduler, scheduler
+from tests.support.tls_front import tls_front
+from tests.support.waiting import until
 
 NOBODY = "127.0.0.1:1"
 

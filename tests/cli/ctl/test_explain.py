@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.explain import names, section
 from etcdmesos.errors import BadUsage
-from tests.adapters.http.test_alerts import RULES
+from tests.adapters.admin.test_alerts import RULES
 from tests.cli.ctl.test_status import ONE_DEAD, said
 
 

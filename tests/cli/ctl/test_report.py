@@ -8,7 +8,7 @@ import pytest
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.status import without_secrets
 from etcdmesos.errors import BadUsage
-from tests.admin_stand import TOKEN, TOKENS, scheduler
+from tests.support.admin_stand import TOKEN, TOKENS, scheduler
 
 
 def packed(path):

@@ -13,8 +13,8 @@ from etcdmesos.cli import ctl
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.location import RepositoryConfig, with_folder
 from tests.adapters.locator.servers import Server
-from tests.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
-from tests.waiting import until
+from tests.support.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
+from tests.support.waiting import until
 
 
 @pytest.mark.real

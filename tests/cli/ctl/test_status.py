@@ -29,7 +29,7 @@ from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NotServing, WaitTimeout
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import BadUsage
-from tests.adapters.http.test_alerts import RESEEDED
+from tests.adapters.admin.test_alerts import RESEEDED
 from tests.cluster.test_report import staged
 from tests.cluster.test_scripts import blocks
 

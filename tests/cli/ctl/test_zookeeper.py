@@ -11,10 +11,10 @@ from etcdmesos.adapters.zookeeper.election import Contender, Election
 from etcdmesos.cli import ctl
 from etcdmesos.client.errors import NoAnswer
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from tests.admin_stand import scheduler
-from tests.real_zookeeper import shared
-from tests.tls_front import tls_front
-from tests.waiting import until
+from tests.support.admin_stand import scheduler
+from tests.support.real_zookeeper import shared
+from tests.support.tls_front import tls_front
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
 

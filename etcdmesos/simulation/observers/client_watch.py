@@ -1,0 +1,133 @@
+"""Watches whether a client could write, and what the first line of `status` says about that.
+
+The truth comes from the etcd processes and the network, not from the scheduler's probes.  Nothing
+is judged here: see `oracles/headline.py`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdmesos.cluster.health.availability import availability
+from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.queries.stale_record import newer_than_record
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Step
+from etcdmesos.simulation.facts import HeadlineRead
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["ClientWatch"]
+
+LOOKS_EVERY = 1.0
+
+
+class ClientWatch:
+    """A client and an operator on the machine of the active scheduler."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._seen: object = None
+        self._since = 0.0
+        self._commit_indexes: dict[int, int] = {}
+        """The highest commit index of each cluster, by its ID."""
+        world.clock.call_after(LOOKS_EVERY, self._tick)
+
+    def _tick(self) -> None:
+        world, scheduler = self._world, self._world.scheduler
+        world.clock.call_after(LOOKS_EVERY, self._tick)
+        model = scheduler.model
+        if model is None or scheduler.paused:
+            self._seen = None
+            return
+        committing = [one for one in world.etcd.processes if self.commits(one)]
+        writable = self._writable(committing)
+        users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
+        can_probe = _knows_members(model) and (world.has_etcd_user or not users)
+        # A new term or process shows an outage that was over between two looks.
+        quorums = [(leader.raft.term, self.voters(leader)) for leader in committing]
+        # A new cluster has committed a write, even if it has failed again before this look.
+        cluster_id = world.books.durable and world.books.durable.cluster_id
+        seen = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
+        quorum_came_and_went = self._update_commit_indexes() and not committing
+        if seen != self._seen or quorum_came_and_went:
+            self._seen, self._since = seen, world.clock.now
+        if writable is not None:
+            said, lasted = availability(model, scheduler.now), world.clock.now - self._since
+            world.see(
+                HeadlineRead(
+                    said=said,
+                    writable=writable,
+                    lasted=lasted,
+                    can_probe=can_probe,
+                    record_outdated=bool(newer_than_record(model)),
+                )
+            )
+
+    def _update_commit_indexes(self) -> bool:
+        """Save each cluster's commit index, and return whether one has advanced."""
+        advanced = False
+        for process in self._world.etcd.processes:
+            if not process.serving_peers:
+                continue
+            if process.raft.commit > self._commit_indexes.get(process.cluster_id, 0):
+                self._commit_indexes[process.cluster_id] = process.raft.commit
+                advanced = True
+        return advanced
+
+    def _writable(self, leaders: list[EtcdProcess]) -> bool | None:
+        """None if that depends on the client: on its place in the network, its timeouts, or which
+        of two clusters it knows."""
+        if all(leader.raft.state.alarms for leader in leaders):
+            return False
+        leader, *others = leaders
+        return None if others or self._abandoned(leader) or not self.undisturbed(leader) else True
+
+    def _abandoned(self, leader: EtcdProcess) -> bool:
+        """Whether it leads a former cluster or a failed seed, to which no client is sent."""
+        record = self._world.books.durable
+        if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
+            return False
+        seed = seed_of(record)
+        return seed is None or seed.name != leader.options.name
+
+    def commits(self, process: EtcdProcess) -> bool:
+        """Return whether `process` is a leader that has a quorum."""
+        if not process.serving_peers or process.paused or process.raft.leadership is None:
+            return False
+        return has_quorum(len(self.voters(process)), len(process.raft.state.voters))
+
+    def voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
+        """The running voters that the leader is connected to, including itself."""
+        return [
+            one
+            for one in leader.world.processes
+            if one.serving_peers
+            and not one.paused
+            and one.cluster_id == leader.cluster_id
+            and one.member_id in leader.raft.state.voters
+            and (one is leader or self._world.network.connected(one.host.name, leader.host.name))
+        ]
+
+    def undisturbed(self, leader: EtcdProcess, *parties: str) -> bool:
+        """Return whether no fault slows down the voters, the scheduler and these `parties`."""
+        quorum = self.voters(leader)
+        fast = all(member.ready and not member.host.disk.impaired for member in quorum)
+        return fast and self.links_work(quorum, *parties)
+
+    def links_work(self, members: list[EtcdProcess], *parties: str) -> bool:
+        """Return whether no fault disturbs a link between members, scheduler and `parties`."""
+        network = self._world.network
+        hosts = {self._world.scheduler.host.name, *parties, *(m.host.name for m in members)}
+        return network.fate is None and not any(map(hosts.issuperset, network.impaired()))
+
+
+def _knows_members(model: Model) -> bool:
+    """A member of a new cluster is probed only once it has served, or Mesos has reported on it."""
+    known = (m.step is Step.VOTER or statuses(model, m) for m in voters(model.record))
+    return model.may_change_record and model.record.served and all(known)

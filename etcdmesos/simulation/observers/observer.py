@@ -1,0 +1,532 @@
+"""Turns what happens in a world into facts, and looks at a world that has come to rest.
+
+It watches from the outside: records as they become durable, etcd processes as they really are,
+executors by the commands that their cores ask for.  It judges nothing and changes nothing.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from attrs import define, evolve
+
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.state.codec import decode
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
+from etcdmesos.executor.controller import Controller
+from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked
+from etcdmesos.executor.model import ExecutorRecord, Model
+from etcdmesos.executor.settings import Settings
+from etcdmesos.local_mesos.model.resources import Resources, render
+from etcdmesos.mesos.resources import Resource, claim_of
+from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import DOWN, Down
+from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.engine.hosts import Host
+from etcdmesos.simulation.invariants import Invariant, Violation
+from etcdmesos.simulation.observers.client_watch import ClientWatch
+from etcdmesos.simulation.observers.copy_watch import CopyWatch
+from etcdmesos.simulation.observers.damage_watch import DamageWatch
+from etcdmesos.simulation.observers.gray_watch import GrayWatch
+from etcdmesos.simulation.observers.log_watch import LogWatch
+from etcdmesos.simulation.observers.member_watch import MemberWatch
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.oracles.books import sandbox_of
+from etcdmesos.simulation.simulated.backups.segments import Filed
+from etcdmesos.simulation.simulated.backups.storage import Taken
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
+from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
+from etcdmesos.simulation.simulated.etcd.members import cluster_id, hexadecimal, initial_members
+from etcdmesos.simulation.simulated.executor.host import find_data
+from etcdmesos.simulation.simulated.mesos.master import Call
+from etcdmesos.statemachine.step import Event, Step
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
+    from etcdmesos.simulation.world import World
+
+__all__ = ["Observer", "WatchedExecutor"]
+
+REMOVED = "permanently removed"
+
+
+@define
+class _ExecutorView:
+    """What was seen of one executor."""
+
+    task_id: str
+    model: Model
+    served: bool = False
+    started: bool = False
+    removed: bool = False
+    held: bool = False
+    """When it last asked for its etcd to be started."""
+
+
+class WatchedExecutor(Controller):
+    """The executors' core, each step of which is watched."""
+
+    def __init__(self, observer: Observer, cores: Cores) -> None:
+        self._observer = observer
+        self._cores = cores
+
+    def start(self, settings: Settings, now: float, record: ExecutorRecord | None = None) -> Model:
+        return self._cores.executor_start(settings, now, record)
+
+    def step(self, model: Model, event: Event, now: float) -> Step[Model, ExecutorRecord]:
+        return self._observer.executor_step(model, event, now)
+
+
+class Observer:
+    """The eyes of one world."""
+
+    def __init__(self, world: World) -> None:
+        self.executor_steps = 0
+        self._world = world
+        self._executors: dict[str, _ExecutorView] = {}
+        """By sandbox, because task IDs are used again after the record is lost."""
+        self._members = MemberWatch(world)
+        self.copies = CopyWatch(world, self._members)
+        self.damage = DamageWatch(world, self._members)
+        self.log = LogWatch(world)
+        self.clients = ClientWatch(world)
+        self.gray = GrayWatch(world)
+        self._newest = 0
+        """The highest generation of which an etcd was started."""
+        self._generations: dict[str, int] = {}
+        """By token."""
+        self._tokens: dict[int, str] = {}
+        """The token with which each cluster began.  A member's options have another token if it is
+        a restarted seed, or if it was launched from a rebuilt record."""
+        self._entries: dict[str, f.WriteAcknowledged] = {}
+        """By key, which cluster has committed its write, and where in the log."""
+        world.etcd.on_applied = self._applied
+        world.etcd.on_event = self._etcd_event
+        world.etcd.on_elected = self._elected
+
+    # The record
+
+    def stored(self, process: int, data: bytes | None) -> None:
+        """A record became durable, or was taken away."""
+        if data is None:
+            self._world.see(f.Erased(process=process))
+        else:
+            record = decode(data)
+            self._world.see(f.Stored(process=process, record=record))
+            self.log.suspected(record.suspect_logs)
+
+    def record_replaced(self, data: bytes | None, saved_at: float) -> None:
+        """A fault has put back the record of that time, or left none."""
+        self.copies.forgotten_since(saved_at)
+        self._world.see(f.RecordReplaced(record=None if data is None else decode(data)))
+
+    # The Mesos master
+
+    def obeyed(self, call: Call) -> None:
+        """The master carries out a scheduler's call."""
+        self.copies.obeyed(call.command)
+        self._world.see(f.Obeyed(framework_id=call.framework_id, command=call.command))
+
+    # Executors
+
+    def executor_step(self, model: Model, event: Event, now: float) -> Step[Model, ExecutorRecord]:
+        """The executors' core, watched."""
+        self.executor_steps += 1
+        try:
+            step = self._world.cores.executor_step(model, event, now)
+        except Exception as error:
+            raise Violation(
+                Invariant.CORE, "the_core_takes_everything_in", f"executor: {error!r}"
+            ) from error
+        task = step.model.task
+        if task is not None:
+            self._watch(task.id, event, model, step)
+        return step
+
+    def _watch(
+        self, task_id: str, event: Event, before: Model, step: Step[Model, ExecutorRecord]
+    ) -> None:
+        view = self._executors.get(before.settings.sandbox)
+        if view is None:
+            view = self._executors[before.settings.sandbox] = _ExecutorView(task_id, step.model)
+        view.model = step.model
+        if isinstance(event, MessageReceived):
+            self._order_heard(task_id, event, before, step.model)
+        if isinstance(event, MemberProbed) and event.health.serving_voter:
+            view.served = True
+        if before.phase != step.model.phase:
+            self._world.say(f"executor {task_id}", f"{before.phase} -> {step.model.phase}")
+        if step.model.final_status and not before.final_status:
+            if isinstance(event, KillAsked):
+                self._world.see(f.EndedByKill(executor=task_id))
+            elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
+                self.copies.gave_up(before.settings.sandbox)
+        for command in step.commands:
+            if isinstance(command, StartEtcd):
+                view.held = step.model.record.held is not None
+            elif isinstance(command, SendUpdate):
+                update = command.update
+                self._world.say(f"executor {task_id}", f"says {update.state} {update.message}")
+                self._world.see(
+                    f.UpdateSent(
+                        executor=task_id,
+                        task_id=update.task_id,
+                        state=update.state,
+                        terminal=update.last,
+                        serving=view.served,
+                        failing=json.loads(update.data or "{}").get(DOWN)
+                        not in (None, Down.DISK_FULL.value),
+                    )
+                )
+
+    def _order_heard(
+        self, task_id: str, event: MessageReceived, before: Model, after: Model
+    ) -> None:
+        order = orders.decode(event.data)
+        if isinstance(order, orders.Order) and order.task_id == task_id:
+            self._world.see(
+                f.OrderHeard(
+                    executor=task_id,
+                    epoch=order.epoch,
+                    epoch_seen=before.record.epoch,
+                    recorded=after.record != before.record,
+                    certifies=isinstance(order, orders.NewCertificate),
+                )
+            )
+
+    # Where backups lie
+
+    def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
+        """A manifest was written."""
+        self._world.say("backups", f"{manifest.name} is verified")
+        self._world.see(
+            f.BackupCounts(
+                manifest=manifest,
+                sound=taken is not None,
+                revision=taken.snapshot.revision if taken is not None else 0,
+                learner=taken is not None and taken.learner,
+                damaged=self.damage.owner(taken.snapshot) if taken is not None else "",
+                comparable=taken is not None and self.damage.comparable_since(taken.at),
+                now=self._world.clock.now,
+                calm_since=self.log.calm_since(),
+            )
+        )
+
+    def backup_found(self, manifest: Manifest) -> None:
+        """A backup lay there before the world began."""
+        self._world.see(f.BackupFound(manifest=manifest))
+
+    def backup_removed(self, removed: f.BackupRemoved) -> None:
+        """A backup, or what was left of one, is gone."""
+        what = "abandoned" if removed.abandoned else "deleted"
+        self._world.say("backups", f"{removed.name} is {what}")
+        self._world.see(removed)
+
+    def segment_stored(self, filed: Filed) -> None:
+        """A complete segment has arrived."""
+        self.log.segment_stored(filed)
+
+    def folder_removed(self, folder: str) -> None:
+        """A folder of segments is about to be deleted."""
+        self.log.folder_removed(folder)
+
+    # etcd
+
+    def _etcd_event(self, process: EtcdProcess, what: str) -> None:
+        self._world.say(process.options.name, what)
+        self.damage.look_at(process)
+        if self._outside(process):
+            return  # no executor has anything to do with it
+        if what == "started":
+            self._etcd_started(process)
+        elif what.startswith("ended"):
+            self._etcd_ended(process)
+
+    def _etcd_started(self, process: EtcdProcess) -> None:
+        view = self._executor_of(process)
+        spec = view.model.spec
+        assert spec is not None, "an etcd was started by an executor without a member"
+        found = process.host.disk.read(process.options.data_directory)
+        data = found if isinstance(found, DataDirectory) and not found.empty else None
+        path = process.options.data_directory
+        directory = f"{process.host.name}:{process.host.disk.real(path)}"
+        on_volume = process.host.disk.real(path) != path
+        again, view.started = view.started, True
+        self._newest = max(self._newest, spec.generation)
+        self._generations[process.options.token] = spec.generation
+        self._world.see(
+            f.EtcdStarted(
+                executor=view.task_id,
+                member=process.options.name,
+                token=process.options.token,
+                generation=spec.generation,
+                epoch=spec.epoch,
+                epoch_seen=view.model.record.epoch,
+                directory=directory,
+                volume=sandbox_of(directory) if on_volume else "",
+                removed=view.removed,
+                again=again,
+                held=view.held,
+                forced=process.options.force_new_cluster,
+                founds=data is None and process.options.initial_cluster_state == "new",
+                cluster_id=hexadecimal(data.cluster_id) if data is not None else "",
+                voters=len(data.state().voters) if data is not None else 0,
+            )
+        )
+
+    def _applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
+        """A member has applied an entry."""
+        token = self._token_of(process)
+        self.copies.applied(process)
+        self.log.applied(process, entry)
+        if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._entries:
+            cluster = hexadecimal(process.cluster_id)
+            write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
+            self._entries[key] = write
+        self._members.applied(process, index, entry)
+        self.damage.look_at(process)
+        leads = process.raft.leadership is not None
+        if leads and self._generations.get(token, self._newest) < self._newest:
+            by_hand = bool(self._world.operator.changed)
+            self._world.see(f.Committed(token=token, by_hand=by_hand))
+
+    def _outside(self, process: EtcdProcess) -> bool:
+        outsiders = self._world.outsiders
+        return outsiders is not None and outsiders.has(process.host.name)
+
+    def _token_of(self, process: EtcdProcess) -> str:
+        """Of the cluster that it is in.  Somebody else gave members outside another one."""
+        record = self._world.books.durable
+        if record is not None and self._outside(process):
+            return record.cluster_token_for(max(record.generation, 1))
+        return self._tokens.setdefault(process.cluster_id, process.options.token)
+
+    def acknowledged(self, key: str, revision: int) -> None:
+        """etcd has told a client that its write is done."""
+        self._world.see(evolve(self._entries[key], revision=revision, at=self._world.clock.now))
+
+    def moved(self, host: Host, source: str, target: str) -> None:
+        """An executor renamed a data directory."""
+        found = host.disk.read(target)
+        assert isinstance(found, DataDirectory)
+        self._world.say(host.name, f"{source} is now {target}")
+        self._world.see(
+            f.DataMoved(host=host.name, source=source, target=target, content=contents(found))
+        )
+
+    def collected(self, host: Host, sandbox: str) -> None:
+        """An agent has deleted a sandbox."""
+        self._world.see(f.SandboxCollected(path=f"{host.name}:{sandbox}"))
+
+    def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
+        """An executor restored a snapshot."""
+        members = initial_members(f"{command.name}={command.peer_url}", command.token)
+        self._tokens[cluster_id(members)] = command.token
+        self.copies.restored(command.token, snapshot)
+        self._world.see(
+            f.DataRestored(
+                path=path,
+                generation=command.generation,
+                token=command.token,
+                sha256=snapshot.sha256,
+                revision=snapshot.revision,
+                bump=command.bump_revision,
+                keys=frozenset(snapshot.keys),
+            )
+        )
+
+    def removed(self, host: Host, path: str) -> None:
+        """An executor removes what lies at a path."""
+        self.copies.removes(path)
+        self._world.see(f.DataRemoved(path=f"{host.name}:{path}"))
+
+    def copy_failed(self, host: Host, path: str) -> None:
+        """A fault has kept an executor from copying a data directory."""
+        self.copies.copy_failed(host.disk.read(path))
+
+    def forced(self, host: Host, path: str, *, own: bool) -> None:
+        """An executor had `--force-new-cluster` run on a copy of a data directory."""
+        self._world.say(host.name, f"runs {'' if own else 'a copy of '}{path} as a new cluster")
+        self._world.see(f.ClusterForced(path=f"{host.name}:{path}", own=own))
+
+    def _etcd_ended(self, process: EtcdProcess) -> None:
+        view = self._executor_of(process)
+        removed = REMOVED in process.log[-1]
+        view.removed |= removed
+        self._world.see(f.EtcdEnded(executor=view.task_id, removed=removed))
+
+    def _executor_of(self, process: EtcdProcess) -> _ExecutorView:
+        for sandbox, view in self._executors.items():
+            if process.options.data_directory.startswith(sandbox + "/"):
+                return view
+        raise AssertionError(f"{process!r} has no known owner")
+
+    def _elected(self, process: EtcdProcess) -> None:
+        if self._world.books.acknowledged:
+            token, cluster = self._token_of(process), hexadecimal(process.cluster_id)
+            self._world.see(
+                f.LeaderElected(token=token, cluster=cluster, keys=_keys_in_log(process))
+            )
+
+    # At rest
+
+    def uninstalled(self) -> f.Uninstalled:
+        """What is left of a cluster that was to end for good."""
+        mesos, record = self._world.mesos, self._world.books.durable
+        offered = {name: disk for name, disk in mesos.disks.items() if not disk.exit_unheard}
+        return f.Uninstalled(
+            on_record=record is not None,
+            alive=frozenset(e.first.id for e in mesos.executors()),
+            reserved=tuple(name for name, disk in offered.items() if self._must_free(disk.total)),
+        )
+
+    def _must_free(self, total: Resources) -> bool:
+        """Return whether anything is reserved, except for a framework whose record was lost."""
+        reserved = render(total - total.unreserved)
+        claims = (claim_of(Resource.from_json(resource)) for resource in reserved)
+        lost = self._world.books.other_frameworks
+        return any(claim is None or claim.framework_id not in lost for claim in claims)
+
+    def data_at_rest(self) -> f.DataAtRest:
+        """What clients can read now, and which copies exist."""
+        cluster, keys = self.copies.served()
+        return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
+
+    def settled(self) -> f.Settled:
+        """How things are now."""
+        world = self._world
+        alive = {e.first.id for e in world.mesos.executors()}
+        record = world.books.durable
+        listed = self._members.listed(record)
+        lost = self._members.lost_majority(record, alive, self._with_data(record))
+        return f.Settled(
+            now=world.scheduler.now,
+            model=world.scheduler.model,
+            alive=frozenset(alive),
+            keys=self._keys_served(record),
+            lost_majority=lost,
+            namesake=world.neighbour is not None,
+            rebuildable=self.copies.can_rebuild(),
+            commits=self.copies.served()[1] is not None,
+            voters=sum(not member.learner for member in listed) if listed else None,
+            listed=len(listed) if listed else None,
+            leaders=sum(self._leads(one, record) for one in world.schedulers),
+            unsaid=self._unsaid(),
+            data=self._data(),
+            sound=not lost or self._sound(record, alive),  # else nobody asks
+            operator=world.options.operator,
+            restorable=world.operator.can_restore(),
+            restored_on_demand=world.options.restore_answered,
+            never_joined=self._never_joined(record),
+            damaged=self.damage.outvoted(),
+            split=self.damage.split(),
+            corrupt_alarm=self.damage.alarm_raised(),
+        )
+
+    def _never_joined(self, record: Record | None) -> frozenset[str]:
+        external = self._world.outsiders
+        if record is None or external is None:
+            return frozenset()
+        names = (member.name for member in record.members if member.outside is not None)
+        return frozenset(name for name in names if not external.joined(name))
+
+    def _with_data(self, record: Record | None) -> frozenset[str]:
+        """The members whose data lies on their machines, also if they were declared dead."""
+        return frozenset(
+            member.name
+            for member in (record.members if record is not None else ())
+            if member.sandbox
+            and member.tasks
+            and find_data(
+                self._world.hosts[self._world.network.party_at(member.host)].disk,
+                OwnData(sandbox=member.sandbox, member_id=member.id),
+                f"data/{member.name}",
+            )
+        )
+
+    def _leads(self, scheduler: SchedulerHost, record: Record | None) -> bool:
+        """Whether a scheduler takes itself for the one that may act."""
+        model = scheduler.model
+        if model is None or not model.leadership.held:
+            return False
+        # Without an election nobody tells it so before it writes, and it may have nothing to write.
+        deposed = record is not None and 0 < scheduler.epoch < record.epoch
+        return self._world.settings.elected or not deposed
+
+    def _data(self) -> dict[str, object]:
+        """What lies in all data directories."""
+        return {
+            f"{host.name}:{path}": contents(found)
+            for host in self._world.hosts.all()
+            for path in host.disk.paths
+            if isinstance(found := host.disk.read(path), DataDirectory) and not found.empty
+        }
+
+    def _sound(self, record: Record | None, alive: set[str]) -> bool:
+        """Whether a member that runs has data that a new cluster can be made of."""
+        members = record.members if record is not None else ()
+        tasks = [t.id for m in members for t in m.tasks if t.id in alive]
+        for task_id in tasks:
+            executor = self._world.executors.with_task(task_id)
+            if executor is None or (model := executor.core.model).spec is None:
+                continue
+            path = f"{model.settings.sandbox}/{model.data_directory}"
+            found = executor.container.host.disk.read(path)
+            if isinstance(found, DataDirectory) and _can_be_forced(found):
+                return True
+        return False
+
+    def _keys_served(self, record: Record | None) -> frozenset[str] | None:
+        """What the leader of the recorded cluster, if it has a quorum, has applied."""
+        books = self._world.books
+        token = (
+            record.cluster_token_for(books.first_generation(record.generation)) if record else ""
+        )
+        leaders = [
+            p
+            for p in self._world.etcd.processes
+            if p.serving_peers and self._token_of(p) == token and p.raft.leadership is not None
+        ]
+        if not leaders:
+            return None
+        newest = max(leaders, key=lambda p: p.raft.term)
+        return frozenset(newest.raft.state.keys)
+
+    def _unsaid(self) -> tuple[str, ...]:
+        """Executors that live, whose agent holds another state than the one they last said."""
+        found = []
+        for executor in self._world.mesos.executors():
+            for task_id, task in executor.launched.items():
+                running = self._world.executors.with_task(task_id)
+                said = running.core.model.last_reported_status[0] if running is not None else ""
+                if said and task.state.value != said:
+                    found.append(f"{task_id} ({said}, the agent has {task.state.value})")
+        return tuple(found)
+
+
+def _keys_in_log(process: EtcdProcess) -> frozenset[str]:
+    raft = process.raft
+    keys = set(raft.state.keys)
+    for index in range(raft.state.applied + 1, raft.log.last_index + 1):
+        entry = raft.log.entry(index)
+        if entry.kind is Kind.PUT:
+            keys.add(entry.data[0])
+    return frozenset(keys)
+
+
+def _can_be_forced(data: DataDirectory) -> bool:
+    """Whether a new cluster must be made of it.  A learner's may have nothing."""
+    return not data.empty and not data.damaged and data.member_id in data.state().voters
+
+
+def contents(data: DataDirectory) -> object:
+    """Equal for the same bytes, and for no others."""
+    log = data.log
+    return (
+        (data.member_id, data.cluster_id, data.hard_state, data.backend_index),
+        (log.base_index, log.base_term, tuple(log.entries)),
+        (sorted(data.only_in_backend), data.damaged),
+    )

@@ -1,0 +1,60 @@
+"""Makes the simulated snapshot of a moment: the counterpart of `adapters.backups.rebuild`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.backups.changes import Segment
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Plan, not_covered_error
+from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.simulation.simulated.backups.segments import keys_in
+from etcdmesos.simulation.simulated.backups.storage import Storage
+from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["find_moment"]
+
+
+def find_moment(
+    world: World, command: CheckBackup, repository: BackupRepository, recent: Segment | None = None
+) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
+    """The real answer to `command`, and the snapshot that was made for it with the change log, if
+    one was.  Raises TargetFailed."""
+    assert world.storage is not None
+    builder = _Builder(world.storage, repository)
+    answer = world.cores.checked(command, repository, built=builder, recent=recent)
+    world.observer.log.checked(command, answer, builder.made)
+    return answer, builder.made
+
+
+class _Builder:
+    """A Builder.  The users stay as they are in the backup."""
+
+    def __init__(self, storage: Storage, repository: BackupRepository) -> None:
+        self._storage = storage
+        self._repository = repository
+        self.made: Snapshot | None = None
+
+    def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
+        """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
+        base, storage = plan.base, self._storage
+        self._repository.check(base, seconds=seconds)
+        self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
+        revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
+        if revision == snapshot.revision:
+            return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)
+        if revision < snapshot.state.compacted:
+            raise not_covered_error(Moment(revision=plan.revision), [plan.log])
+        written = keys_in(plan.log.revisions(snapshot.revision, revision))
+        self.made = made = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
+        storage.built.add(made.sha256)
+        return Rebuilt(revision=revision, size=len(made.content), sha256=made.sha256, changed=True)

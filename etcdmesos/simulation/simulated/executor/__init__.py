@@ -1,0 +1,1 @@
+"""Runs the real executor's controller in a simulated container, with simulated adapters."""

@@ -1,0 +1,450 @@
+"""The real executor's core in a simulated container: its process, its ports, its sandbox.
+
+What runs here is `etcdmesos.executor.controller`; the ports do what the real ones in `adapters` do.
+That of `adapters.sandbox.reseed` is in `executor_reseed`.  No decision of the executor's is made
+here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import define, evolve, frozen
+
+from etcdmesos.adapters.etcd.gateway import GatewayError
+from etcdmesos.errors import StoreError, StoreUnavailable
+from etcdmesos.etcd.members import MemberHealth
+from etcdmesos.executor.commands import (
+    OwnData,
+    Prepare,
+    ProbeMember,
+    SignalEtcd,
+    StartEtcd,
+)
+from etcdmesos.executor.controller import Controller
+from etcdmesos.executor.events import (
+    DataMissing,
+    EtcdExited,
+    EtcdPrepared,
+    EtcdStarted,
+    MemberProbed,
+)
+from etcdmesos.executor.model import ExecutorRecord, Model
+from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
+from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, generation_of
+from etcdmesos.simulation.engine.core_host import CoreHost
+from etcdmesos.simulation.engine.hosts import Disk, Host
+from etcdmesos.simulation.simulated.backups.storage import Storage
+from etcdmesos.simulation.simulated.backups.upload import NoUploadPort, UploadPort
+from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
+from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.options import EtcdOptions
+from etcdmesos.simulation.simulated.etcd.process import NO_SPACE, EtcdProcess
+from etcdmesos.simulation.simulated.etcd.world import EtcdClient, EtcdWorld
+from etcdmesos.simulation.simulated.executor.reseed import ReseedPort, Watcher
+from etcdmesos.simulation.simulated.mesos.agent import Container
+from etcdmesos.simulation.simulated.mesos.executor_port import ExecutorPort
+from etcdmesos.simulation.simulated.scheduler.host import IdentityPort
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step, TimerFired
+
+__all__ = ["AskPeers", "ExecutorHost", "ExecutorHosts"]
+
+RECORD_FILE = "executor.json"
+ON_VOLUME = ("data", "aside", "reseed")
+"""The folders of a sandbox that are on the persistent volume, if there is one."""
+PROBE_WITHIN = 2.0
+_PREPARATION = (0.01, 0.05)
+"""Seconds that `etcd --version` takes, between these."""
+_FORK = 0.002
+_SIGKILL = 9
+_SIGTERM = 15
+
+
+@define(eq=False)
+class _RecordOnDisk:
+    record: ExecutorRecord
+
+    def copy(self) -> _RecordOnDisk:
+        return _RecordOnDisk(self.record)
+
+
+class _SandboxStore:
+    """The record in the sandbox; a save takes as long as two fsyncs.  On a full disk the file can
+    be overwritten, but not created."""
+
+    def __init__(self, etcd: EtcdWorld, host: Host, path: str) -> None:
+        self._etcd = etcd
+        self._host = host
+        self._disk = host.disk
+        self._path = path
+
+    def load(self, done: Callable[[ExecutorRecord | StoreError | None], None], /) -> None:
+        kept = self._disk.read(self._path)
+        done(kept.record if isinstance(kept, _RecordOnDisk) else None)
+
+    def save(self, record: ExecutorRecord, done: Callable[[StoreError | None], None], /) -> None:
+        seconds = self._disk.fsync_seconds() + self._disk.fsync_seconds()
+        self._disk.sync(seconds, self._saved, record, done)
+
+    def _saved(self, record: ExecutorRecord, done: Callable[[StoreError | None], None]) -> None:
+        if self._etcd.out_of_space(self._host) and self._disk.read(self._path) is None:
+            done(StoreUnavailable(NO_SPACE))
+            return
+        self._disk.delete(self._path)
+        self._disk.write(self._path, _RecordOnDisk(record))
+        done(None)
+
+    def close(self) -> None:
+        """Nothing is held open."""
+
+    def abandon(self) -> None:
+        """What was being written is durable or not; the old file stands until it is."""
+
+
+class _EtcdPort:
+    """A CommandPort for Prepare, StartEtcd and SignalEtcd: etcd as the executor's child."""
+
+    carries_out: tuple[type, ...] = (Prepare, StartEtcd, SignalEtcd)
+
+    def __init__(self, hosts: ExecutorHosts, container: Container, post: Post[Event]) -> None:
+        self._hosts = hosts
+        self._container = container
+        self._post = post
+        self._closed = False
+        self.process: EtcdProcess | None = None
+        self._run = 0
+
+    @property
+    def _host(self) -> Host:
+        return self._container.host
+
+    def submit(self, command: Command, /) -> None:
+        """Begin `command`."""
+        clock = self._hosts.etcd.clock
+        match command:
+            case Prepare():
+                seconds = self._hosts.etcd.random.uniform(*_PREPARATION)
+                clock.call_after(seconds, self._prepare, command)
+            case StartEtcd():
+                clock.call_after(_FORK, self._start, command)
+            case SignalEtcd():
+                self._signal(command)
+
+    def close(self) -> None:
+        """The executor's process ends, and etcd with it."""
+        self._closed = True
+        if self.process is not None:
+            self.process.kill()
+
+    def _path(self, data_directory: str) -> str:
+        return f"{self._container.sandbox}/{data_directory}"
+
+    def _prepare(self, command: Prepare) -> None:
+        if self._closed:
+            return
+        disk = self._host.disk
+        target = disk.real(self._path(command.data_directory))
+        found, own = disk.read(target), command.own_data
+        source = find_data(disk, own, command.data_directory) if own is not None else ""
+        taken = [
+            port
+            for port in command.ports
+            if self._hosts.etcd.network.listener(command.host, port) is not None
+        ]
+        makes_new = own is None or source not in ("", target)
+        if makes_new and isinstance(found, DataDirectory) and not found.empty:
+            reason = f"the data directory {command.data_directory} is not empty"
+            self._post(CommandFailed(command=command, reason=reason))
+        elif taken or command.host != self._host.address:
+            reason = f"cannot listen on {command.host}:{taken or command.ports}"
+            self._post(CommandFailed(command=command, reason=reason))
+        elif own is None:
+            self._post(EtcdPrepared(version=self._hosts.version))
+        elif source and self._in_use(source):
+            reason = f"somebody runs on {source}"
+            self._post(CommandFailed(command=command, reason=reason))
+        elif source == target:  # on a volume, which came with us
+            self._post(EtcdPrepared(version=self._hosts.version))
+        elif source:
+            disk.delete(target)
+            disk.rename(source, target)
+            disk.taken_over.add(source)
+            if self._hosts.watcher is not None:
+                self._hosts.watcher.moved(self._host, source, target)
+            self._post(EtcdPrepared(version=self._hosts.version))
+        else:
+            self._post(DataMissing(reason=f"there is none in {own.sandbox}"))
+
+    def _in_use(self, path: str) -> bool:
+        """Whether another executor lives in whose sandbox, or on whose volume, that is."""
+        others = [one.container for one in self._hosts.running]
+        return any(
+            other.host is self._host and folder and path.startswith(f"{folder}/")
+            for other in others
+            if other is not self._container
+            for folder in (other.sandbox, other.volume)
+        )
+
+    def _start(self, command: StartEtcd) -> None:
+        if self._closed:
+            return
+        options = EtcdOptions.from_arguments(command.arguments)
+        options = evolve(options, data_directory=self._path(options.data_directory))
+        self._run = command.run
+        self._hosts.pids += 1
+        self.process = self._hosts.etcd.start(
+            self._host, options, self._hosts.version, self._exited
+        )
+        self._post(EtcdStarted(run=command.run, pid=self._hosts.pids))
+
+    def _exited(self, process: EtcdProcess) -> None:
+        self.process = None
+        if not self._closed:
+            assert process.status is not None
+            found = self._host.disk.read(process.options.data_directory)
+            self._post(
+                EtcdExited(
+                    run=self._run,
+                    wait_status=process.status,
+                    log_tail="\n".join(process.log),
+                    data_kept=isinstance(found, DataDirectory) and not found.empty,
+                    disk_full=self._hosts.etcd.out_of_space(self._host),
+                )
+            )
+
+    def _signal(self, command: SignalEtcd) -> None:
+        process = self.process if self._run == command.run else None
+        if process is None:
+            self._post(CommandFailed(command=command, reason="that etcd has ended"))
+            return
+        # Done before etcd acts on it: its end is another event.
+        self._post(CommandDone(command=command))
+        if command.signal == _SIGKILL:
+            process.kill()
+        elif command.signal == _SIGTERM:
+            process.terminate()
+
+
+def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
+    """The path at which a member's data lies that an earlier task had; "" when it is gone.
+
+    What a task took over without telling anybody is found by the note it left, so all of the disk
+    is looked through.  Data in its place comes first, then the data that was set aside last.
+    No note leads to a member of the same name in an unrelated framework.
+    """
+    frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
+    name = data_directory.removeprefix("data/")
+    for path in sorted(disk.paths, key=lambda one: ("/aside/" in one, -generation_of(one))):
+        found = disk.read(path)
+        here = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
+        if not here or not isinstance(found, DataDirectory) or found.empty or found.damaged:
+            continue
+        if hexadecimal(found.member_id) == own.member_id:
+            return path
+        if not own.member_id and _framework_in(path) in frameworks:
+            return path
+    return ""
+
+
+def _framework_in(path: str) -> str:
+    """Return the ID of the framework whose sandbox contains `path`, or "" for a volume."""
+    return path.partition("/frameworks/")[2].partition("/")[0]
+
+
+@frozen(kw_only=True)
+class AskPeers(Command):
+    """Ask the peers for their member lists.  Fails if some answer, and none lists the member.
+
+    Only a planted bug asks: a peer that is replaying its log does not list every member yet.
+    """
+
+    peer_urls: tuple[str, ...]
+    member_id: str
+
+
+class _ProbePort:
+    """A CommandPort for ProbeMember and AskPeers."""
+
+    carries_out: tuple[type, ...] = (ProbeMember, AskPeers)
+
+    def __init__(self, hosts: ExecutorHosts, container: Container, post: Post[Event]) -> None:
+        self._etcd = hosts.etcd
+        self._host = container.host
+        self._post = post
+        self._client = EtcdClient(hosts.etcd.network, container.host.name, PROBE_WITHIN)
+
+    def submit(self, command: Command, /) -> None:
+        """Begin to ask."""
+        match command:
+            case ProbeMember():
+                self._client.status(
+                    command.client_url, lambda answer: self._probed(command, answer)
+                )
+            case AskPeers():
+                self._ask(command)
+
+    def close(self) -> None:
+        """Nothing is held open; late answers find nobody."""
+
+    def _probed(self, command: ProbeMember, answer: MemberHealth | GatewayError) -> None:
+        if isinstance(answer, GatewayError):
+            self._post(CommandFailed(command=command, reason=str(answer)))
+        else:
+            self._post(MemberProbed(run=command.run, health=answer))
+
+    def _ask(self, command: AskPeers) -> None:
+        peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
+        lists = [
+            [hexadecimal(member.id) for member in peer.listed()]
+            for peer in peers
+            if peer is not None and self._etcd.network.connected(self._host.name, peer.host.name)
+        ]
+        if lists and not any(command.member_id in listed for listed in lists):
+            self._post(CommandFailed(command=command, reason="no peer lists the member"))
+        else:
+            self._post(CommandDone(command=command))
+
+
+class ExecutorHost:
+    """One executor's process in its container; an `ExecutorProcess`."""
+
+    def __init__(self, hosts: ExecutorHosts, container: Container) -> None:
+        self.container = container
+        settings = Settings(
+            identity=f"{container.framework_id}/{container.executor_id}/{container.sandbox}",
+            sandbox=container.sandbox,
+            checkpoint=True,
+            recovery_timeout=container.recovery_timeout,
+            backoff_max=container.backoff_max,
+            shutdown_grace=container.grace_seconds,
+            probe_interval=hosts.probe_interval,
+            serve_when_drained=SERVE_WHEN_DRAINED in container.environment,
+        )
+        clock, host = hosts.etcd.clock, container.host
+        for folder in ON_VOLUME if container.volume else ():
+            host.disk.link(f"{container.sandbox}/{folder}", f"{container.volume}/{folder}")
+        store = _SandboxStore(hosts.etcd, host, f"{container.sandbox}/{RECORD_FILE}")
+        model = hosts.controller.start(settings, clock.now)
+        self.core: CoreHost[Model, ExecutorRecord] = CoreHost(
+            clock, hosts.controller.step, model, store, self._stepped
+        )
+        self._hosts = hosts
+        self.agent_port = ExecutorPort(container, self.core.post)
+        self.etcd_port = _EtcdPort(hosts, container, self.core.post)
+        self.core.attach(self.agent_port)
+        self.core.attach(self.etcd_port)
+        self.core.attach(_ProbePort(hosts, container, self.core.post))
+        self.core.attach(ReseedPort(hosts, container, self.core.post))
+        self.core.attach(IdentityPort(clock, container, self.core.post))
+        if hosts.storage is not None:
+            self.core.attach(UploadPort(hosts.storage, hosts, container, self.core.post))
+        else:
+            self.core.attach(NoUploadPort(self.core.post))
+        self.core.on_exit = self._exited
+        host.processes.append(self)
+        hosts.running.append(self)
+        self.core.start(TimerFired())
+
+    @property
+    def running(self) -> bool:
+        return self.core.running
+
+    @property
+    def etcd(self) -> EtcdProcess | None:
+        """Its etcd, if one runs."""
+        return self.etcd_port.process
+
+    def kill(self) -> None:
+        """SIGKILL of the container."""
+        if self.running:
+            self.core.kill()
+            self._over(_SIGKILL)
+
+    def _exited(self, status: int, _reason: str) -> None:
+        self._over(status << 8)
+
+    def _over(self, wait_status: int) -> None:
+        self.container.host.processes.remove(self)
+        self._hosts.running.remove(self)
+        if self._hosts.keeps_sandboxes:
+            self._hosts.finished.append(self.container)
+        else:
+            self._hosts.collect(self.container.host, self.container.sandbox)
+        self.container.ended(wait_status)
+
+    def _stepped(self, event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:
+        if self._hosts.on_step is not None:
+            self._hosts.on_step(self, event, before, step)
+
+
+OnStep = Callable[[ExecutorHost, Event, Model, Step[Model, ExecutorRecord]], None]
+
+
+class ExecutorHosts:
+    """Starts executors in containers; give its `start` to SimulatedMesos as the factory."""
+
+    def __init__(
+        self,
+        etcd: EtcdWorld,
+        version: str,
+        probe_interval: float = PROBE_INTERVAL,
+        on_step: OnStep | None = None,
+        controller: Controller | None = None,
+        watcher: Watcher | None = None,
+        storage: Storage | None = None,
+        *,
+        keeps_sandboxes: bool = True,
+    ) -> None:
+        """`version`: of the etcd that executors bring with them; `probe_interval`: between two of
+        their looks at an etcd that serves; `controller`: their core, the
+        real one if none is given; `watcher`: told of what is done to data directories; `storage`:
+        where backups go, if anywhere; `keeps_sandboxes`: whether they outlive their executors."""
+        self.etcd = etcd
+        self.keeps_sandboxes = keeps_sandboxes
+        self.version = version
+        self.probe_interval = probe_interval
+        self.on_step = on_step
+        self.controller = controller or Controller()
+        self.watcher = watcher
+        self.storage = storage
+        self.running: list[ExecutorHost] = []
+        """In the order of their starts."""
+        self.finished: list[Container] = []
+        """Containers that have ended, and whose sandboxes await the agent's garbage collection."""
+        self.pids = 0
+
+    def start(self, container: Container) -> ExecutorHost:
+        """Start an executor."""
+        return ExecutorHost(self, container)
+
+    def collect(self, host: Host, sandbox: str) -> None:
+        """The agent deletes a sandbox whose executor has ended."""
+        for path in host.disk.paths:
+            if path.startswith(f"{sandbox}/"):
+                host.disk.delete(path)
+        host.disk.orphan(sandbox)
+        if self.watcher is not None:
+            self.watcher.collected(host, sandbox)
+
+    def collect_finished(self, host: Host) -> None:
+        """The agent deletes the sandboxes of all executors that have ended."""
+        for container in [one for one in self.finished if one.host is host]:
+            self.finished.remove(container)
+            self.collect(host, container.sandbox)
+
+    def with_task(self, task_id: str) -> ExecutorHost | None:
+        """The executor that runs this task."""
+        for one in self.running:
+            task = one.core.model.task
+            if task is not None and task.id == task_id:
+                return one
+        return None
+
+    def kill_etcd(self, task_id: str) -> bool:
+        """SIGKILL of a task's etcd alone; whether one ran."""
+        executor = self.with_task(task_id)
+        if executor is None or executor.etcd is None:
+            return False
+        executor.etcd.kill()
+        return True

@@ -1,0 +1,128 @@
+"""An application that writes through the proxy, and reports what it gets.
+
+It never reconnects after a failed write, so only the proxy can move it to another member.  Whether
+the proxy could serve is taken from the etcd processes, the network and the Mesos master, never from
+the proxy.  Nothing is judged here: see `oracles/proxy.py`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdmesos.adapters.etcd.gateway import GatewayError
+from etcdmesos.cluster.queries.stale_record import newer_than_record
+from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.simulation.facts import ProxyAwaited, ProxyServed
+from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
+from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.mesos.master import MASTER
+from etcdmesos.simulation.simulated.operator import TIMEOUT
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+    from etcdmesos.simulation.world import World
+
+WRITE_INTERVAL = 3.0
+
+
+class Application:
+    """Runs on the proxy's machine."""
+
+    def __init__(self, world: World, proxy: ProxyHost) -> None:
+        self.last_served: ProxyServed | None = None
+        self._world = world
+        self._proxy = proxy
+        self._client = EtcdClient(world.network, proxy.host.name, TIMEOUT, user=True)
+        self._expected = (0, "")
+        """The proxy's process, and the cluster that it had to serve at the last write."""
+        self._waiting_since = 0.0
+        world.clock.call_after(WRITE_INTERVAL, self._write)
+
+    def is_waiting(self) -> bool:
+        """Return whether the proxy has to serve a cluster, but has not since the faults stopped."""
+        cluster = self._expected_cluster()
+        served = self.last_served
+        recent = served is not None and served.now >= self._world.healed_at
+        return bool(cluster) and not (served and recent and served.cluster == cluster)
+
+    def _write(self) -> None:
+        world = self._world
+        world.clock.call_after(WRITE_INTERVAL, self._write)
+        self._report_wait()
+        member = self._proxy.connected_member()
+        if member is None:
+            return
+        key = world.workload.next_key()
+        process = self._proxy.process
+
+        def answered(answer: int | GatewayError) -> None:
+            if isinstance(answer, GatewayError):
+                return
+            cluster = hexadecimal(member.cluster_id)  # a starting member has none yet
+            self.last_served = ProxyServed(process=process, cluster=cluster, now=world.clock.now)
+            world.see(self.last_served)
+            world.observer.acknowledged(key, answer)
+            if self._expected == (process, cluster):
+                self._waiting_since = world.clock.now
+
+        self._client.put(member.options.client_url, key, answered)
+
+    def _report_wait(self) -> None:
+        now = self._world.clock.now
+        model = self._proxy.model
+        cluster = self._expected_cluster()
+        if self._expected != (self._proxy.process, cluster):
+            self._expected = (self._proxy.process, cluster)
+            self._waiting_since = now
+        if cluster and model is not None:
+            seconds = now - self._waiting_since
+            self._world.see(
+                ProxyAwaited(cluster=cluster, seconds=seconds, why=model.lookup_failure)
+            )
+
+    def _expected_cluster(self) -> str:
+        """Return the ID of the cluster that the proxy has to serve now, or "" if there is none."""
+        world = self._world
+        clients = world.observer.clients
+        cluster = world.books.proxy.current
+        leaders = (p for p in world.etcd.processes if hexadecimal(p.cluster_id) == cluster)
+        leader = next(filter(clients.commits, leaders), None)
+        if leader is None or leader.raft.state.alarms or self._is_being_replaced(cluster):
+            return ""
+        if not clients.undisturbed(leader, self._proxy.host.name, MASTER[0]):
+            return ""
+        if not world.mesos.master.running or world.mesos.master.paused:
+            return ""
+        if world.mesos.registry.frameworks_hidden:
+            return ""
+        known = self._scheduler_announces(cluster) or self._master_leaves_no_doubt(leader)
+        return cluster if known else ""
+
+    def _is_being_replaced(self, cluster: str) -> bool:
+        """Return whether a reseed or restore is about to stop the cluster's members."""
+        model = self._world.scheduler.model
+        record = self._world.books.durable
+        if record is None or (model is not None and newer_than_record(model)):
+            return False
+        return record.cluster_id == cluster and bool(record.reseed or record.restore)
+
+    def _scheduler_announces(self, cluster: str) -> bool:
+        """Return whether the proxy can reach an active scheduler whose record is up to date."""
+        scheduler = self._world.scheduler
+        model = scheduler.model
+        if model is None or scheduler.paused or self._proxy.firewalls:
+            return False
+        up_to_date = model.record.cluster_id == cluster and not newer_than_record(model)
+        return up_to_date and model.may_change_record and model.phase != "recovering"
+
+    def _master_leaves_no_doubt(self, leader: EtcdProcess) -> bool:
+        """Return whether all listed tasks run this cluster, and it can't be an unverified seed."""
+        world = self._world
+        state = world.mesos.master.state(world.settings.framework_name)
+        tasks = [task for framework in state.frameworks for task in framework.tasks]
+        voters = world.observer.clients.voters(leader)
+        executors = (world.executors.with_task(task.id) for task in tasks)
+        only_voters = all(executor and executor.etcd in voters for executor in executors)
+        all_running = all(task.state is TaskState.RUNNING for task in tasks)
+        supervised = any(framework.active and framework.tasks for framework in state.frameworks)
+        return only_voters and all_running and (len(tasks) > 1 or supervised)

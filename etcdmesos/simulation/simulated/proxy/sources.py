@@ -1,0 +1,144 @@
+"""Answers the proxy's requests to the schedulers, the Mesos master and the members.
+
+The locator's calls block, and virtual time cannot pass inside a call.  So each answer comes from
+the present state of the world, and the time that it would take is added up for the caller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.status import report
+from etcdmesos.errors import Unavailable
+from etcdmesos.etcd.members import MemberList
+from etcdmesos.mesos.master_state import ListedFramework
+from etcdmesos.proxy.routing import Condition, Endpoint
+from etcdmesos.simulation.engine.network import CallFailure, address_of
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.etcd.members import hexadecimal
+from etcdmesos.simulation.simulated.etcd.world import listed_member
+from etcdmesos.simulation.simulated.mesos.master import MASTER
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+    from etcdmesos.simulation.world import World
+
+SCHEDULER_TIMEOUT = 2.0
+MASTER_TIMEOUT = 40.0
+MEMBER_TIMEOUT = 1.0
+"""The real adapters have these timeouts, in seconds."""
+
+
+class SimulatedSources:
+    """The locator's `Sources`, and the checks of the members."""
+
+    def __init__(self, world: World, proxy: ProxyHost) -> None:
+        self.elapsed = 0.0
+        """The seconds that the requests have taken.  The caller resets it."""
+        self._world = world
+        self._proxy = proxy
+
+    def scheduler_stats(self, url: str) -> Any:
+        """Return the body of /stats from the scheduler at `url`.  Raises Unavailable."""
+        if self._proxy.firewalls:
+            self._time_out(SCHEDULER_TIMEOUT)
+        self._round_trip(address_of(url)[0], SCHEDULER_TIMEOUT)
+        if url in self._proxy.staging.admin_urls:
+            return self._proxy.staging.stats()
+        for scheduler in self._world.schedulers:
+            if scheduler.admin_url == url and scheduler.model is not None:
+                if scheduler.paused:
+                    self._time_out(SCHEDULER_TIMEOUT)
+                stats = report.stats(scheduler.model, scheduler.now)
+                return {**stats, "holder": self._with_admin_address(stats["holder"])}
+        raise Unavailable(CallFailure.REFUSED.value)
+
+    def _with_admin_address(self, holder: str) -> str:
+        """Turn a name in the simulated election into the name of a real scheduler."""
+        for scheduler in self._world.schedulers:
+            host = scheduler.host.name
+            if holder.startswith(host):
+                admin = f"{host}:{scheduler.admin_port}"
+                return str(Contender(host=host, pid=scheduler.process, admin=admin))
+        return holder
+
+    def frameworks(self, name: str) -> Sequence[ListedFramework]:
+        """Return the master's frameworks of this name.  Raises Unavailable."""
+        master = self._world.mesos.master
+        self._round_trip(MASTER[0], MASTER_TIMEOUT)
+        if not master.running:
+            raise Unavailable(CallFailure.REFUSED.value)
+        if master.paused:
+            self._time_out(MASTER_TIMEOUT)
+        return master.state(name).frameworks
+
+    def master_address(self) -> str:
+        """Return the master's host:port."""
+        return f"{MASTER[0]}:{MASTER[1]}"
+
+    def member_list(self, url: str) -> MemberList:
+        """Return the list that a quorum confirms to the member at `url`.  Raises Unavailable."""
+        leader = self._committing_leader(self._responding_voter(url))
+        if leader is None:
+            self._time_out(MEMBER_TIMEOUT)
+        members = tuple(map(listed_member, leader.raft.state.list()))
+        return MemberList(cluster_id=hexadecimal(leader.cluster_id), members=members)
+
+    def condition(self, endpoint: Endpoint) -> Condition:
+        """Return the result that `adapters/proxy/member_checks.py` would get."""
+        try:
+            member = self._responding_voter(endpoint.url)
+        except Unavailable:
+            return Condition.UNRESPONSIVE if self.elapsed >= MEMBER_TIMEOUT else Condition.DOWN
+        if not member.raft.leader:
+            return Condition.NO_LEADER
+        if hexadecimal(member.member_id) != endpoint.member_id:
+            return Condition.DOWN
+        if self._committing_leader(member) is None or member.host.disk.delay > MEMBER_TIMEOUT:
+            self.elapsed += MEMBER_TIMEOUT
+            return Condition.DEGRADED
+        return Condition.SERVING
+
+    def connect(self, url: str) -> EtcdProcess | None:
+        """Return the etcd process that accepts the proxy's connection to `url`, if any."""
+        network = self._world.network
+        listener = network.listener(*address_of(url))
+        for process in (*self._world.etcd.processes, self._proxy.staging.member):
+            if process.server is listener:
+                reachable = network.connected(self._proxy.host.name, process.host.name)
+                return process if reachable else None
+        return None
+
+    def _responding_voter(self, url: str) -> EtcdProcess:
+        self._round_trip(address_of(url)[0], MEMBER_TIMEOUT)
+        member = self.connect(url)
+        if member is None:
+            raise Unavailable(CallFailure.REFUSED.value)
+        if member.paused or not member.ready:
+            self._time_out(MEMBER_TIMEOUT)
+        if member.member_id in member.raft.state.learners:
+            raise Unavailable("rpc not supported for learner")
+        return member
+
+    def _committing_leader(self, member: EtcdProcess) -> EtcdProcess | None:
+        """Return the leader through which `member` can complete a linearizable read, if any."""
+        clients = self._world.observer.clients
+        for leader in filter(clients.commits, member.world.processes):
+            if leader.member_id == member.raft.leader and member in clients.voters(leader):
+                return leader
+        return None
+
+    def _round_trip(self, address: str, timeout: float) -> None:
+        """Count the latency to `address`.  Raises Unavailable if the link is cut or too slow."""
+        network = self._world.network
+        link = (self._proxy.host.name, network.party_at(address))
+        seconds = 2 * network.latency(*link)
+        if seconds > timeout or not network.connected(*link):
+            self._time_out(timeout)
+        self.elapsed += seconds
+
+    def _time_out(self, timeout: float) -> NoReturn:
+        self.elapsed += timeout
+        raise Unavailable(f"{CallFailure.NO_ANSWER.value} within {timeout:g} s")

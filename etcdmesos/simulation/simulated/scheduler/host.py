@@ -1,0 +1,255 @@
+"""A machine on which schedulers run, one after the other: each is a new process with a new model.
+
+What the controller decides is not looked into here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from etcdmesos.certificates.contents import NO_EXPIRY
+from etcdmesos.certificates.expiry import Expiry
+from etcdmesos.change_log.model import ReadChanges
+from etcdmesos.cluster.observe.store import FIRST_SAVE_SEQUENCE
+from etcdmesos.cluster.state.commands import (
+    AnswerOperator,
+    ProbeMember,
+    ProbeProgress,
+    SignCertificate,
+)
+from etcdmesos.cluster.state.events import CertificateSigned, StopAsked
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
+from etcdmesos.executor.events import ExpiryRead, KeyMade
+from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.engine.clock import Clock, ProcessClock
+from etcdmesos.simulation.engine.core_host import CoreHost
+from etcdmesos.simulation.engine.hosts import Host, Supervised
+from etcdmesos.simulation.invariants import Invariant, Runaway, Violation
+from etcdmesos.simulation.simulated.backups.ports import (
+    BackupPort,
+    ChangeLogPort,
+    ChangesPort,
+    CheckPort,
+    Process,
+    RestorePort,
+)
+from etcdmesos.simulation.simulated.backups.storage import UNIX_START
+from etcdmesos.simulation.simulated.mesos.agent import Container
+from etcdmesos.simulation.simulated.scheduler.etcd_port import EtcdPort
+from etcdmesos.simulation.simulated.zookeeper.record_store import Election, ZooKeeperRecord
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["AuthorityPort", "IdentityPort", "SchedulerHost"]
+
+
+# Certificates of members in the simulation: who signs them, and who has the key.
+#
+# The counterparts of `adapters.certificates.port` and `member_identity`.  A certificate is the
+# name of the key that it is for; only its way is simulated.
+
+
+SECONDS = 0.005
+"""To make a key, or to sign one."""
+
+
+class AuthorityPort:
+    """A scheduler's CommandPort for SignCertificate."""
+
+    carries_out: tuple[type, ...] = (SignCertificate,)
+
+    def __init__(self, clock: Clock, post: Post[Event]) -> None:
+        self._clock = clock
+        self._post = post
+
+    def submit(self, command: Command, /) -> None:
+        """Sign."""
+        assert isinstance(command, SignCertificate)
+        signed = CertificateSigned(
+            task_id=command.task_id,
+            certificate=command.public_key,
+            authorities="the simulated authority",
+            until=command.contents.until,
+        )
+        self._clock.call_after(SECONDS, self._post, signed)
+
+    def close(self) -> None:
+        """Whoever posts to an ended process posts to nobody."""
+
+
+class IdentityPort:
+    """An executor's CommandPort for its key and its certificate."""
+
+    carries_out: tuple[type, ...] = (MakeKey, InstallCertificate, ReadExpiry)
+
+    def __init__(self, clock: Clock, container: Container, post: Post[Event]) -> None:
+        self._clock = clock
+        self._post = post
+        self._key = f"the key of {container.sandbox}"
+
+    def submit(self, command: Command, /) -> None:
+        """Make the key, or take a certificate that is for it."""
+        answer: Event
+        if isinstance(command, MakeKey):
+            answer = KeyMade(public_key=self._key, key_file="tls/member.key")
+        elif isinstance(command, ReadExpiry):
+            never = Expiry(own_until=NO_EXPIRY, chain_until=NO_EXPIRY, trusted_until=NO_EXPIRY)
+            answer = ExpiryRead(expiry=never, clock=UNIX_START)
+        elif isinstance(command, InstallCertificate) and command.certificate == self._key:
+            answer = CommandDone(command=command)
+        else:
+            answer = CommandFailed(command=command, reason="it is for another key")
+        self._clock.call_after(SECONDS, self._post, answer)
+
+    def close(self) -> None:
+        """Nothing is held open."""
+
+
+PROBES = (ProbeMember, ProbeProgress, ReadChanges)
+
+
+class _Answers:
+    """A CommandPort for what the operator is answered, which he reads."""
+
+    carries_out: tuple[type, ...] = (AnswerOperator,)
+
+    def submit(self, command: Command, /) -> None:
+        """It is shown to him."""
+
+    def close(self) -> None:
+        """Nothing is held open."""
+
+
+class SchedulerHost(Supervised[Model, Record]):
+    """The schedulers of one machine."""
+
+    name = "scheduler"
+
+    def __init__(self, world: World, host: Host) -> None:
+        super().__init__(world, host)
+        self.admin_port = 23400
+        self._watches: list[Callable[[Command], bool]] = []
+        self._claim: Callable[[], None] | None = None
+        self.change_log: ChangeLogPort | None = None
+        """Of the latest process, if backups are taken."""
+        self._claims = False
+        """Whether what the last step saves is the first record of its epoch."""
+
+    @property
+    def admin_url(self) -> str:
+        """Return the URL at which a proxy asks this scheduler."""
+        return f"http://{self.host.name}:{self.admin_port}"
+
+    @property
+    def epoch(self) -> int:
+        """The one that the running process has claimed, 0 for none."""
+        return self._core.model.leadership.epoch if self._core and self._core.running else 0
+
+    @property
+    def rebuilds(self) -> bool:
+        """Whether the running process is rebuilding the record: it has no epoch until then."""
+        return self.model is not None and self.model.store.rebuilding
+
+    def _make(self, clock: ProcessClock) -> CoreHost[Model, Record]:
+        world = self._world
+        if not world.config.zk_framework_persist and world.books.durable is not None:
+            world.records.replace(None)  # it was only in the memory of the last process
+        self._watches = []
+        self._client = world.zookeeper_client(clock, self.host.name, self.process)
+        offset = world.random.uniform(0.0, 1e5)
+        settings = world.settings
+        if world.storage is not None or settings.volumes is not None:
+            settings = evolve(settings, wall_clock=settings.wall_clock + UNIX_START - offset)
+        core: CoreHost[Model, Record] = CoreHost(
+            world.clock,
+            self._step,
+            world.cores.start(settings),
+            ZooKeeperRecord(self._client, world.record_path),
+            offset=offset,
+        )
+        core.on_error = self._failed
+        etcd = world.cores.etcd_client(
+            world.network, self.host.name, world.config.probe_timeout_seconds
+        )
+        core.attach(EtcdPort(etcd, core.post, world.has_etcd_user, self.host.cpu_wait))
+        core.attach(_Answers())
+        core.attach(AuthorityPort(world.clock, core.post))
+        if world.storage is not None:
+            process = Process(world, clock, self.host.name, core.post, self._framework_id)
+            self.change_log = ChangeLogPort(process)
+            core.attach(self.change_log)
+            core.attach(BackupPort(process))
+            core.attach(CheckPort(process))
+            for port in (RestorePort, ChangesPort):
+                core.attach(port(process, self.change_log.following.recent))
+        for mesos_port in world.mesos_ports(self.host.name, core.post, self.admin_url):
+            core.attach(mesos_port)
+        return core
+
+    def _begun(self, core: CoreHost[Model, Record], clock: ProcessClock) -> None:
+        world = self._world
+        world.see(f.SchedulerStarted(process=self.process))
+        self._client.start()
+        if world.settings.elected:
+            name = f"{self.host.name}-{self.process}"
+            Election(self._client, clock, world.election_path, name, core.post).start()
+
+    def _framework_id(self) -> str:
+        """Empty until the cluster has served."""
+        record = self._core.model.record if self._core is not None else None
+        return record.framework_id if record is not None and record.served else ""
+
+    def stop(self) -> None:
+        """SIGTERM."""
+        self.post(StopAsked())
+
+    def watch(self, act: Callable[[Command], bool]) -> None:
+        """Call `act` with every command that the running process lets go of, until it says yes."""
+        self._watches.append(act)
+
+    def at_claim(self, act: Callable[[], None] | None) -> None:
+        """Call `act` right before the next time that a process here writes a new epoch."""
+        self._claim = act
+
+    # The process' inside, watched
+
+    def _step(self, model: Model, event: Event, now: float) -> Step[Model, Record]:
+        world = self._world
+        step: Step[Model, Record] = world.cores.step(model, event, now)
+        self._count(now)
+        self._claims = step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
+        if world.trace.on:
+            world.narrator.stepped(self.process, event, model, step, now)
+        stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
+        world.observer.copies.stepped(stepped)
+        world.see(stepped)
+        world.observer.gray.stepped(stepped)
+        return step
+
+    def _released(self, command: Command) -> None:
+        if not isinstance(command, PROBES):
+            self._watches = [act for act in self._watches if not act(command)]
+            self._world.observer.copies.released(command)
+            self._world.see(
+                f.Released(process=self.process, command=command, now=self._world.clock.now)
+            )
+
+    def _saves(self) -> None:
+        if self._claim is not None and self._claims:
+            claim, self._claim = self._claim, None
+            claim()
+
+    def _failed(self, event: Event, error: Exception) -> None:
+        if isinstance(error, Violation | Runaway):
+            raise error
+        raise Violation(
+            Invariant.CORE, "the_core_takes_everything_in", f"{type(event).__name__}: {error!r}"
+        ) from error

@@ -1,0 +1,56 @@
+"""Every record that ZooKeeper has held, as its own backups have them, and their restoration."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.simulated.zookeeper.service import Znode
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["RecordHistory", "SavedRecord"]
+
+
+@frozen
+class SavedRecord:
+    """The record's znode as it was at one time."""
+
+    at: float
+    znode: Znode
+
+
+class RecordHistory:
+    """Of one world."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.history: list[SavedRecord] = []
+        """Oldest first."""
+
+    def written(self, process: int, path: str, data: bytes | None) -> None:
+        """ZooKeeper has carried out a scheduler's write."""
+        world = self._world
+        if path != world.record_path:
+            return
+        if data is not None:
+            self.history.append(SavedRecord(world.clock.now, world.zookeeper.tree.znodes[path]))
+        world.observer.stored(process, data)
+
+    def restore(self, saved: SavedRecord | None) -> None:
+        """Start ZooKeeper with an earlier record, or none.  All sessions and schedulers end."""
+        self._world.restart_schedulers()
+        self._world.zookeeper.expire_all_sessions()
+        self.replace(saved)
+
+    def replace(self, saved: SavedRecord | None) -> None:
+        """Replace the record with an earlier one, or delete it, while no scheduler runs."""
+        world, znodes = self._world, self._world.zookeeper.tree.znodes
+        znodes.pop(world.record_path, None)
+        if saved is None:
+            world.observer.record_replaced(None, 0.0)
+        else:
+            znodes[world.record_path] = saved.znode
+            world.observer.record_replaced(saved.znode.data, saved.at)

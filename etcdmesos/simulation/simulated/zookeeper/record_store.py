@@ -1,0 +1,242 @@
+"""The record in the simulated ZooKeeper, with the manners of `adapters.stores.zookeeper`.
+
+One compare-and-set on the znode's version a save; the framework's id has no znode of its own here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from attrs import define, field
+
+from etcdmesos.cluster import election as rules
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.errors import EtcdMesosError, SaveConflict, SaveUnknown, StoreError, StoreUnavailable
+from etcdmesos.simulation.engine.clock import ProcessClock, Timer
+from etcdmesos.simulation.simulated.zookeeper.client import (
+    AnswerLost,
+    Client,
+    NotConnected,
+    Question,
+    Steps,
+)
+from etcdmesos.simulation.simulated.zookeeper.service import (
+    BadVersion,
+    Children,
+    Create,
+    Delete,
+    Exists,
+    Get,
+    NodeExists,
+    NoNode,
+    Request,
+    SetData,
+    Stat,
+    Sync,
+    Transaction,
+    Write,
+    Znode,
+)
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Event
+
+__all__ = ["Election", "ZooKeeperRecord"]
+
+
+T = TypeVar("T")
+
+
+@define(eq=False)
+class ZooKeeperRecord:
+    """An ErasableStore (`core_host`) on the znode `path`, whose parent is there."""
+
+    _client: Client
+    _path: str
+    _seen: Stat | None = None
+    """The record last seen; None: there was none, or nothing was read."""
+    _found: Stat | None = None
+    """What it may archive: the last data that it read or wrote, even if that is unreadable."""
+    _closed: bool = False
+
+    def load(self, done: Callable[[Record | StoreError | None], None]) -> None:
+        """Read what is stored as of now; waits for a connection if need be."""
+        self._run(self._load(), done)
+
+    def save(self, record: Record, done: Callable[[StoreError | None], None]) -> None:
+        """Write over the version last seen."""
+        self._run(self._save(encode(record)), done)
+
+    def delete(self, done: Callable[[StoreError | None], None]) -> None:
+        """Remove the version last seen."""
+        self._run(self._delete(), done)
+
+    def put_aside(self, done: Callable[[str | StoreError], None]) -> None:
+        """Move what is stored to another znode, whose path is the answer."""
+        self._run(self._put_aside(), done)
+
+    def close(self) -> None:
+        """The process ends in order: its session does."""
+        self._closed = True
+        self._client.close()
+
+    def abandon(self) -> None:
+        """The process was killed."""
+        self._closed = True
+        self._client.abandon()
+
+    def _run(self, steps: Steps[T], done: Callable[[Any], None]) -> None:
+        if self._closed:
+            done(StoreUnavailable("the record store is closed"))
+        else:
+            self._client.run(steps, done)
+
+    def _load(self) -> Steps[Record | None]:
+        wait = self._client.answer_seconds
+        try:
+            # Without the sync the server that we are connected to may be behind.
+            yield self._ask(Sync(), wait)
+            znode: Znode = yield self._ask(Get(self._path))
+        except NoNode:
+            self._seen = None
+            return None
+        except (AnswerLost, NotConnected) as error:
+            raise StoreUnavailable(f"cannot read {self._path}: {error}") from error
+        self._found = znode.stat
+        record = decode(znode.data)
+        self._seen = znode.stat
+        return record
+
+    def _save(self, data: bytes) -> Steps[None]:
+        seen = self._seen
+        create = Create(self._path, data, with_stat=True)
+        write = create if seen is None else SetData(self._path, data, seen.version)
+        (stat,) = yield from self._commit(seen, write)
+        self._seen = self._found = stat
+
+    def _delete(self) -> Steps[None]:
+        seen = self._seen
+        if seen is None:
+            if (yield from self._prepare(Exists(self._path))) is not None:
+                raise SaveConflict(f"{self._path} is another's")
+            return
+        yield from self._commit(seen, Delete(self._path, seen.version))
+        self._seen = None
+
+    def _put_aside(self) -> Steps[str]:
+        yield from self._prepare(Sync())
+        znode = yield from self._prepare(Get(self._path))
+        made, _ = yield from self._commit(
+            self._found or znode.stat,
+            Create(f"{self._path}-", znode.data, sequence=True),
+            Delete(self._path, znode.stat.version),
+        )
+        self._seen = None
+        return str(made)
+
+    def _prepare(self, request: Request) -> Steps[Any]:
+        """What comes before a write: whatever fails here, the record was not touched."""
+        try:
+            return (yield self._ask(request))
+        except (AnswerLost, NotConnected, NoNode) as error:
+            raise StoreUnavailable(f"cannot write {self._path}: {error}") from error
+
+    def _commit(self, seen: Stat | None, *writes: Write) -> Steps[tuple[Any, ...]]:
+        pinned = None if seen is None else (self._path, seen)
+        try:
+            answers: tuple[Any, ...] = yield self._ask(Transaction(writes, pinned))
+        except AnswerLost as error:
+            raise SaveUnknown(f"{self._path} may or may not have been written: {error}") from error
+        except NotConnected as error:
+            raise StoreUnavailable(f"cannot write {self._path}: {error}") from error
+        except (BadVersion, NodeExists, NoNode) as error:
+            raise SaveConflict(
+                f"{self._path} was changed by another process: it has to be read again"
+            ) from error
+        return answers
+
+    def _ask(self, request: Request, wait: float = 0.0) -> Question:
+        return Question(request, self._client.answer_seconds, wait)
+
+
+# A simulated scheduler's part in the election; the rules are those of `cluster/election.py`.
+
+
+@define(eq=False)
+class Election:
+    """Takes part from `start` until its process ends."""
+
+    _client: Client
+    _clock: ProcessClock
+    _path: str
+    """The parent of the queue's znodes, which is there."""
+    _name: str
+    """Who it is; no two processes have one."""
+    _post: Post[Event]
+    _rules: rules.Election = field(init=False)
+    _looking: bool = False
+    _again: bool = False
+    """Something has changed during a look."""
+    _next: Timer | None = None
+
+    def __attrs_post_init__(self) -> None:
+        self._rules = rules.Election(
+            f"{self._name}-",
+            lambda: self._client.timeout,
+            lambda: self._client.session,
+            lambda: self._clock.now,
+            self._post,
+        )
+
+    def start(self) -> None:
+        """Stand for election."""
+        self._client.listen(self._wake)
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._looking:
+            self._again = True
+            return
+        self._looking, self._again = True, False
+        if self._next is not None:
+            self._next.cancel()
+        self._client.run(self._look(), self._looked)
+
+    def _looked(self, pause: float | EtcdMesosError) -> None:
+        assert isinstance(pause, float)
+        self._looking = False
+        self._next = self._clock.call_after(0.0 if self._again else pause, self._wake)
+
+    def _look(self) -> Steps[float]:
+        look = self._rules.poll()
+        try:
+            question = next(look)
+            while True:
+                try:
+                    answer = yield from self._ask(question)
+                except EtcdMesosError as error:
+                    question = look.throw(error)
+                else:
+                    question = look.send(answer)
+        except StopIteration as end:
+            pause: float = end.value
+            return pause
+
+    def _ask(self, question: rules.ElectionRequest) -> Steps[Any]:
+        match question:
+            case rules.ListContenders(seconds=seconds):
+                return (yield Question(Children(self._path), seconds))
+            case rules.ReadSession(name=name, seconds=seconds):
+                stat = yield Question(Exists(f"{self._path}/{name}"), seconds)
+                return None if stat is None else stat.owner
+            case rules.ReadSchedulerName(name=name, seconds=seconds):
+                try:
+                    znode = yield Question(Get(f"{self._path}/{name}"), seconds)
+                except NoNode:
+                    return None
+                return znode.data.decode()
+            case rules.JoinQueue():
+                own = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
+                yield Question(Transaction((own,)), self._client.answer_seconds)
+                return None

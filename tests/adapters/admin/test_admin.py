@@ -1,0 +1,343 @@
+"""What the admin interface refuses, and how it asks the core; what it shows is
+`tests/cluster/test_report.py`'s."""
+
+from __future__ import annotations
+
+import json
+import logging
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from threading import Semaphore
+from urllib.parse import quote
+
+import pytest
+from attrs import evolve
+from starlette.applications import Starlette
+
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.posts import ASKED, BODY_BYTES
+from etcdmesos.adapters.admin.routes import admin_app
+from etcdmesos.adapters.http.server import HttpServer, Json, Text
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.state.events import CommandDone, Event, UninstallAsked
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreStage
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.errors import BadUsage
+from tests.cluster import make
+from tests.support.admin_stand import HOLDER, TOKEN, TOKENS, Scheduler, scheduler
+
+BEARER = {"Authorization": f"Bearer {TOKEN}"}
+OURS = json.dumps({"cluster": "c"})
+ANSWERED_AT_ONCE = 40
+"""Threads that starlette has for answers."""
+
+
+@pytest.fixture(scope="module")
+def leader() -> Iterator[Scheduler]:
+    with scheduler() as running:
+        yield running
+
+
+@contextmanager
+def serving(app: Starlette) -> Iterator[Scheduler]:
+    """The interface alone: nobody takes in what is posted."""
+    server = HttpServer(app, "127.0.0.1", 0)
+    server.start()
+    with closing(server):
+        yield Scheduler(None, f"127.0.0.1:{server.port}")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("path", [*ASKED, "/reseed", "/stats", "/"])
+def test_a_standby_changes_nothing_and_names_the_holder(path: str) -> None:
+    """409, so that a tool knows whom to ask instead; also without the token."""
+    with scheduler(standby=True) as standby:
+        for headers in ({}, BEARER):
+            status, said = standby.asked("POST", path, OURS, headers)
+            assert (status, said.count(HOLDER)) == (409, 1)
+
+
+def test_a_standby_answers_what_it_is_asked() -> None:
+    """It is alive, says what it is, and does not claim to know how the cluster is."""
+    with scheduler(standby=True) as standby:
+        assert standby.asked("GET", "/livez")[0] == 200
+        status, body = standby.asked("GET", "/stats")
+        assert (status, json.loads(body)["role"]) == (200, "standby")
+        status, line = standby.asked("GET", "/healthz")
+        assert status == 500
+        assert line.startswith("not known to this scheduler: standing by: node-2")
+
+
+def test_who_looks_whether_it_lives_waits_for_nobody() -> None:
+    """However many others wait for an answer that takes long."""
+    model, go_on, asked = make.CONTROLLER.start(make.settings()), threading.Event(), Semaphore(0)
+
+    def snapshot() -> tuple[Model, float]:
+        asked.release()
+        assert go_on.wait(60)
+        return model, 1.0
+
+    app = admin_app(snapshot, Operator(lambda _: None), TOKENS, EventLog(), ("lost",))
+    with serving(app) as here, ThreadPoolExecutor(ANSWERED_AT_ONCE + 10) as crowd:
+        others = [crowd.submit(here.asked, "GET", "/stats") for _ in range(ANSWERED_AT_ONCE + 10)]
+        try:
+            assert all(asked.acquire(timeout=60) for _ in range(ANSWERED_AT_ONCE))
+            assert here.asked("GET", "/livez")[0] == 200
+            assert not any(one.done() for one in others)
+        finally:
+            go_on.set()
+
+
+def test_a_supervisor_learns_that_a_scheduler_is_stuck() -> None:
+    """It answers still, as others do that."""
+    model, busy = make.CONTROLLER.start(make.settings()), [59.0]
+    operator = Operator(lambda _: None)
+    app = admin_app(
+        lambda: (model, 1.0), operator, TOKENS, EventLog(), ("lost",), busy_seconds=lambda: busy[0]
+    )
+    with serving(app) as here:
+        assert here.asked("GET", "/livez")[0] == 200
+        busy[0] = 75.0
+        assert here.asked("GET", "/livez") == (
+            503,
+            "the scheduler has been stuck for 75 s: restart it; the members keep serving\n",
+        )
+
+
+def test_a_file_that_is_restored_may_be_called_anything() -> None:
+    """Its name is a few bytes, in Latin-1 for example; everything that tells of it answers."""
+    path = b"/srv/caf\xe9.db".decode("utf-8", "surrogateescape")
+    told = CompletedRestore(
+        generation=2,
+        at=1.0,
+        source=path,
+        taken_at=0.0,
+        revision=7,
+        bump=0,
+        highest_revision=9,
+        why=f"the operator named {path}",
+        by_operator=True,
+        member="etcd-4",
+        past=(),
+    )
+    model = make.CONTROLLER.start(make.settings())
+    restore = Restore(
+        source=Source(path=path),
+        stage=RestoreStage.FAILED,
+        began=0.0,
+        why="x",
+        failure=f"{path} is bad",
+    )
+    model = evolve(
+        model, phase="lost", record=evolve(model.record, restores=(told,), restore=restore)
+    )
+    events = EventLog()
+    events.add(HistoryEntry(kind=HistoryKind.RESTORE, text=f"{path} is bad", warning=True), 0.0)
+    operator = Operator(lambda _: None)
+    app = admin_app(lambda: (model, 1.0), operator, TOKENS, events, ("lost",))
+    with serving(app) as here:
+        for where in (
+            "/",
+            "/stats",
+            "/events",
+            "/restore/dry-run?source=file:///srv/caf%E9.db",
+        ):
+            assert "/srv/caf\ufffd.db" in here.asked("GET", where)[1], where
+        assert here.asked("GET", "/metrics")[0] == 200
+        assert "/srv/caf\ufffd.db is bad" in here.asked("GET", "/healthz")[1]
+
+
+def test_lines_are_for_terminals() -> None:
+    """What curl shows there is not obeyed."""
+    said = "no leader\x1b[2K\x9b1A\u202e"
+    assert Text(f"{said}\n").body == rb"no leader\x1b[2K\x9b1A\u202e" + b"\n"
+    assert Json({"caf\xe9": said}).body.decode().isprintable()
+    assert json.loads(Json({"caf\xe9": said}).body) == {"caf\xe9": said}
+
+
+def test_what_is_not_offered_cannot_be_changed(leader: Scheduler) -> None:
+    """405 for whatever is only to be read, with the token, too."""
+    assert leader.asked("POST", "/stats", OURS, BEARER)[0] == 405
+    assert leader.asked("DELETE", "/", "", BEARER)[0] == 405
+
+
+@pytest.mark.parametrize("path", ASKED)
+def test_a_get_asks_for_nothing(leader: Scheduler, path: str) -> None:
+    """Not even with the token and a body."""
+    assert leader.asked("GET", path, OURS, BEARER)[0] == 405
+
+
+def test_a_dry_run_needs_no_token_and_says_why_nothing_would_be_done(leader: Scheduler) -> None:
+    """The calculation as JSON, and as lines for people."""
+    status, body = leader.asked("GET", "/reseed/dry-run?member=etcd-1")
+    told = json.loads(body)
+    assert status == 200
+    assert told["refused"].startswith("not now: the phase is recovering")
+    assert told["lines"][-1] == f"nothing would be done: {told['refused']}"
+    assert leader.asked("GET", "/reseed/dry-run")[1] == body
+
+
+@pytest.mark.parametrize("path", ASKED)
+@pytest.mark.parametrize(
+    "shown",
+    [
+        "",
+        TOKEN,
+        f"Basic {TOKEN}",
+        "Bearer",
+        "Bearer ",
+        f"Bearer {TOKEN[:-1]}",
+        f"Bearer {TOKEN}x",
+        f"Bearer {TOKEN.upper()}",
+        "Bearer \xe9",
+    ],
+)
+def test_nobody_without_the_token_asks_for_anything(
+    leader: Scheduler, path: str, shown: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """401 and one line; the token is in no answer and in no log."""
+    with caplog.at_level(logging.DEBUG):
+        headers = {"Authorization": shown} if shown else {}
+        status, said = leader.asked("POST", path, OURS, headers)
+    assert (status, said.count("\n")) == (401, 1)
+    assert TOKEN not in said + caplog.text
+    assert not leader.runtime.model.record.uninstalling
+
+
+def test_each_order_is_told_with_the_name_of_the_token(leader: Scheduler) -> None:
+    """Which may be shown with its name, as it stands in the file."""
+    for name, shown in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
+        leader.asked("POST", "/backup", "", {"Authorization": f"Bearer {shown}"})
+        events = json.loads(leader.asked("GET", "/v1/events")[1])["events"]
+        (last,) = [event for event in events if event["kind"] == "order"][-1:]
+        assert last["text"].startswith(f"{name} requested backup, which was refused: ")
+        assert (last["about"]["by"], last["about"]["accepted"]) == (name, False)
+
+
+@pytest.mark.parametrize("shown", ["", "Bearer", "Bearer "])
+def test_without_a_token_of_its_own_it_is_told_how_to_set_one(shown: str) -> None:
+    """403 for everybody: an empty token is no token."""
+    with scheduler(tokens={}) as running:
+        status, said = running.asked("POST", "/uninstall", OURS, {"Authorization": shown})
+        assert (status, said.count("-admin-token-file")) == (403, 1)
+
+
+@pytest.mark.parametrize(
+    ("body", "says"),
+    [
+        ("", "'cluster' is missing"),
+        ("{}", "'cluster' is missing"),
+        ("[]", "must be a JSON object"),
+        ("{", "must be a JSON object"),
+        ("[" * 50_000, "must be a JSON object"),
+        ('{"cluster": 1}', "'cluster' must be a string"),
+        ('{"cluster": "c", "number": 1}', "'number' is unknown"),
+        ('{"cluster": "c", "force\\n": true}', "is unknown"),
+    ],
+)
+def test_what_does_not_fit_is_refused_in_one_line(leader: Scheduler, body: str, says: str) -> None:
+    """400, and what is wrong with it."""
+    status, said = leader.asked("POST", "/uninstall", body, BEARER)
+    assert (status, says in said, said.count("\n")) == (400, True, 1)
+
+
+@pytest.mark.parametrize("names", ['"etcd-1"', "[1]", '{"a": 1}', "null"])
+def test_names_are_a_list_of_strings(leader: Scheduler, names: str) -> None:
+    """400 for whatever else; a list that names nobody is refused by the scheduler."""
+    status, said = leader.asked("POST", "/declare-dead", f'{{"members": {names}}}', BEARER)
+    assert (status, said) == (400, "'members' must be a list of strings\n")
+    status, said = leader.asked("POST", "/declare-dead", '{"members": []}', BEARER)
+    assert (status, said) == (409, "name the members that are dead\n")
+
+
+def test_a_body_without_end_is_cut(leader: Scheduler) -> None:
+    """413 instead of memory."""
+    status, _said = leader.asked("POST", "/uninstall", " " * (BODY_BYTES + 1), BEARER)
+    assert status == 413
+
+
+def test_the_core_refuses_or_accepts(caplog: pytest.LogCaptureFixture) -> None:
+    """409 or 202 with what it says; both are logged, with what was asked for and by whom."""
+    with scheduler() as running, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
+        another = json.dumps({"cluster": "another"})
+        assert running.asked("POST", "/uninstall", another, BEARER) == (
+            409,
+            "this scheduler manages cluster c, not another\n",
+        )
+        status, said = running.asked("POST", "/uninstall", OURS, BEARER)
+        assert (status, said.startswith("uninstalling cluster c: ")) == (202, True)
+        assert running.runtime.model.record.uninstalling
+    logged = [vars(r) for r in caplog.records if r.name == "etcdmesos.admin"]
+    assert [(r["what"], r["by"], r["accepted"]) for r in logged] == [
+        ("UninstallAsked", "127.0.0.1", False),
+        ("UninstallAsked", "127.0.0.1", True),
+    ]
+    assert TOKEN not in caplog.text
+
+
+def test_a_password_in_the_address_of_a_backup_is_not_logged(
+    leader: Scheduler, caplog: pytest.LogCaptureFixture
+) -> None:
+    source = "https://backup:s3cr3t@store.example/etcd/c/latest"
+    with caplog.at_level(logging.DEBUG):
+        _, said = leader.asked("POST", "/restore", json.dumps({"source": source}), BEARER)
+    logged = [str(vars(record)) for record in caplog.records]
+    assert any("store.example" in line for line in logged)
+    assert "s3cr3t" not in said + "".join(logged)
+
+
+def test_at_the_end_nobody_is_kept_waiting() -> None:
+    """Who asked, and who asks then, hears that the scheduler ends."""
+    heard: list[Event] = []
+
+    def post(event: Event) -> None:
+        heard.append(event)
+        operator.close()
+
+    operator = Operator(post)
+    for _ in range(2):
+        answer = operator.ask(UninstallAsked, {"cluster": "c"})
+        assert (answer.accepted, answer.text) == (False, "this scheduler is shutting down")
+    assert heard == [UninstallAsked(number=1, cluster="c")]
+
+
+def test_an_answer_that_nobody_waits_for_is_no_failure() -> None:
+    """As with every command, the core hears that it is done."""
+    heard: list[Event] = []
+    answer = AnswerOperator(number=7, accepted=True, text="x")
+    Operator(heard.append).submit(answer)
+    assert heard == [CommandDone(command=answer)]
+
+
+def test_what_does_not_fit_never_reaches_the_core() -> None:
+    """Not even a number of somebody else's."""
+    heard: list[Event] = []
+    with pytest.raises(BadUsage):
+        Operator(heard.append).ask(UninstallAsked, {"cluster": "c", "number": 2})
+    assert heard == []
+
+
+def test_events_are_told_from_where_one_stopped_reading() -> None:
+    """Oldest first; a standby has its own."""
+    with scheduler(standby=True) as standby:
+        told = json.loads(standby.asked("GET", "/events")[1])
+        holder = next(entry for entry in told if entry["kind"] == "leadership")
+        assert HOLDER in holder["text"]
+        later = json.loads(standby.asked("GET", f"/events?after={holder['id']}")[1])
+        assert [entry["id"] for entry in later] == list(range(holder["id"] + 1, len(told) + 1))
+
+
+@pytest.mark.parametrize("after", ["-1", "x", "%0a", "1" * 30, "٣"])
+def test_a_bad_id_of_an_event_is_refused_in_one_line(leader: Scheduler, after: str) -> None:
+    status, said = leader.asked("GET", f"/events?after={quote(after, safe='%')}")
+    assert (status, said.count("\n")) == (400, 1)
+
+
+def test_prometheus_is_answered_in_the_format_it_asks_for(leader: Scheduler) -> None:
+    assert 'etcd_mesos_role{role="leader"} 1.0' in leader.asked("GET", "/metrics")[1]
+    openmetrics = {"Accept": "application/openmetrics-text; version=1.0.0"}
+    assert leader.asked("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")

@@ -1,0 +1,614 @@
+"""The page at `/`, in a real browser, for clusters in scripted states."""
+
+import json
+import time
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime, timedelta
+from html import escape
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.member_logs import MemberLogs
+from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.routes import admin_app, page
+from etcdmesos.adapters.http.server import HttpServer
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.status import report
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from tests.adapters.admin.test_proxies import proxy_header, send
+from tests.adapters.mesos.test_sandboxes import mesos
+from tests.cluster import make
+from tests.cluster.stage import Stage
+from tests.support.admin_stand import TOKEN, TOKENS, Scheduler, scheduler
+from tests.support.browser import browser, needs_browser
+from tests.support.free_ports import free_port
+
+pytestmark = pytest.mark.real
+
+UNASKED = "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70"
+"""The scheduler does not know yet which members are running."""
+NO_QUORUM = """given healthy
+etcd etcd-1 leader=none progress=lost
+tick 20
+unreachable etcd-2 etcd-3
+running etcd-1 healthy=false
+tick 20"""
+RESEEDED = f"""{NO_QUORUM}
+tick 230
+report etcd-1 unheld snapshot=10
+tick 0.01
+report etcd-1 held commit=10 snapshot=10
+tick 0.01
+etcd etcd-1
+seeded etcd-1
+report etcd-1 seeded
+tick 1"""
+STATE = "document.documentElement.dataset.state"
+SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
+
+
+class Page:
+    """The admin interface of a scheduler, at the end of a story."""
+
+    def __init__(self, story, logs=None):
+        self.events, self.began = EventLog(), datetime.now(UTC)
+        self.tell(story)
+        self.operator = Operator(self._step)
+        self.measured = {"measurements": []}
+        app = admin_app(
+            *(lambda: self.now, self.operator, TOKENS, self.events, ("healthy",)),
+            logs=logs,
+            measured=lambda: self.measured,
+        )
+        self.server = HttpServer(app, "127.0.0.1", 0)
+
+    def tell(self, story):
+        stage = Stage()
+        stage.play(story)
+        self.now = stage.model, stage.now
+
+    def move_to_the_present(self):
+        """Stories take place in 1970, but the page uses the server's clock."""
+        model, now = self.now
+        settings = evolve(model.settings, wall_clock=time.time() - now)
+        self.now = evolve(model, settings=settings), now
+
+    def happened(self, seconds, kind, text="x", warning=False, **about):
+        """Add an event from that many seconds ago."""
+        entry = HistoryEntry(kind=HistoryKind(kind), text=text, warning=warning, about=about)
+        self.events.add(entry, 0.0, self.began - timedelta(seconds=seconds))
+
+    def became(self, seconds, state, noticed_after=0, **about):
+        since = (self.began - timedelta(seconds=seconds)).isoformat()
+        self.happened(
+            seconds - noticed_after, "availability", state, state=state, since=since, **about
+        )
+
+    def _step(self, event):
+        model, now = self.now
+        step = make.CONTROLLER.step(model, event, now)
+        self.now = step.model, now
+        for command in step.commands:
+            if isinstance(command, AnswerOperator):
+                self.operator.submit(command)
+
+    @property
+    def url(self):
+        return f"http://127.0.0.1:{self.server.port}/"
+
+    def get(self, path):
+        return Scheduler(None, f"127.0.0.1:{self.server.port}").asked("GET", path)
+
+
+@contextmanager
+def served(story, logs=None):
+    made = Page(story, logs)
+    made.server.start()
+    with closing(made.server):
+        yield made
+
+
+@contextmanager
+def opened(window, story, logs=None, prepare=lambda _: None, **look):
+    """Opens the page for that story, and leaves it before its server stops."""
+    with served(story, logs) as shown:
+        prepare(shown)
+        window.open("about:blank")
+        window.errors()  # discard those of earlier tests
+        window.look(**look)
+        window.open(shown.url)
+        yield shown
+        window.open("about:blank")
+
+
+@pytest.fixture(scope="module")
+def window(tmp_path_factory):
+    with browser(tmp_path_factory.mktemp("profile")) as found:
+        yield found
+
+
+def test_its_files_are_served_and_nothing_else():
+    """The page needs no other host."""
+    with served("given healthy") as shown:
+        status, html = shown.get("/")
+        assert (status, "http://" in html.split("<script type=")[0]) == (200, False)
+        assert shown.get("/dashboard/main.js")[0] == 200
+        assert shown.get("/dashboard/style.css")[0] == 200
+        for name in ("index.html", "__init__.py", "x.js", "..", "%00.js", "MAIN.JS"):
+            assert shown.get(f"/dashboard/{name}")[0] == 404, name
+
+
+def test_it_tells_the_most_important_without_scripts():
+    """For example in a terminal.  Text from events is escaped."""
+    stats = report.stats(*Page("given healthy\nfailed etcd-2").now)
+    text = "</noscript><script>alert(1)</script>"
+    told = {"time": "2026-12-21T03:00:00.000+00:00", "kind": "end", "text": text}
+    html = page(stats, [told])
+    assert "<p>etcd-2 is dead (TASK_FAILED)</p>" in html
+    assert f"<p>etcd-1 at {stats['members'][0]['clientURL']}, serving</p>" in html
+    assert f"<p>2026-12-21T03:00:00 end: {escape(text)}</p>" in html
+    assert "<script>" not in html
+    with served(NO_QUORUM) as shown:
+        assert "<noscript><p>c: DOWN.  Clients cannot write" in shown.get("/")[1]
+
+
+@needs_browser
+@pytest.mark.parametrize(
+    ("story", "urgency", "says"),
+    [
+        ("given healthy", "good", "Tolerates 1 failure"),
+        ("given healthy\nfailed etcd-2", "warning", "Tolerates no failure"),
+        (NO_QUORUM, "bad", "no quorum"),
+        ("given healthy\nfailed etcd-2 etcd-3", "bad", "Clients cannot write"),
+        ("given healthy\nreplace etcd-2", "good", "Next: "),
+        ("given-logged\nclose\nstopped\ntick 3", "planned", "read-only"),
+        ("given healthy\nfailed etcd-1 etcd-2 etcd-3", "bad", "all members are dead"),
+        (
+            "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3",
+            "bad",
+            "Clients cannot write: etcd has raised NOSPACE",
+        ),
+        ("given healthy\nunreachable etcd-2\ntick 5", "good", "Mesos cannot reach its agent"),
+        ("given connected", "planned", "Waiting for offers"),
+        ("start", "unknown", "Waiting for the record"),
+        (f"{UNASKED}\nrunning etcd-1", "unknown", "Cannot test writes"),
+    ],
+)
+def test_a_glance_tells_how_urgent_it_is(window, story, urgency, says):
+    """The colour follows the verdict, so planned work is green."""
+    with opened(window, story):
+        assert window.wait("document.documentElement.dataset.state") == urgency
+        window.wait("document.body.innerText.includes(arguments[0])", says)
+        assert window.errors() == []
+
+
+@needs_browser
+def test_it_follows_without_being_loaded_again(window):
+    """If the scheduler stops answering, the page keeps the last status and shows its age."""
+    with served("given healthy") as shown:
+        window.open(shown.url)
+        window.run("window.same = true")
+        shown.tell("given healthy\nfailed etcd-2")
+        shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
+        window.wait(SHOWN.format("findings"), "etcd-2 is dead")
+        window.wait(SHOWN.format("events"), "etcd-2 ended")
+        shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
+        window.wait(SHOWN.format("events"), "etcd-2 ended (2 times, last at ")
+    window.wait(SHOWN.format("connection"), "No answer from the scheduler")
+    assert window.run("return document.documentElement.dataset.state") == "unknown"
+    assert window.run(f"return {SHOWN.format('members')}", "etcd-2")
+    assert window.run("return window.same")
+
+
+@needs_browser
+def test_it_counts_down_to_the_next_step(window):
+    with opened(window, NO_QUORUM, prepare=Page.move_to_the_present):
+        countdown = "document.querySelector('.countdown')?.innerText"
+        first = window.wait(countdown)
+        assert first.startswith("in 3 min")
+        assert window.texts(".next")[0].startswith("Next: Reseed")
+        window.wait(f"{countdown} !== arguments[0]", first)
+
+
+GREEN = """return [...document.querySelectorAll("main *")].some((element) => {
+    const { color, backgroundColor, fill } = getComputedStyle(element);
+    return [color, backgroundColor, fill].includes("rgb(26, 127, 55)");
+})"""
+
+
+@needs_browser
+def test_nothing_is_green_until_data_loss_is_acknowledged(window):
+    with opened(window, f"{RESEEDED}\nresize 1\ntick 3"):
+        window.wait(SHOWN.format("loss"), "Possible data loss")
+        assert "Healthy" in window.texts(".verdict")[0]
+        assert (window.wait(STATE), window.run(GREEN)) == ("warning", False)
+        window.press("Acknowledge")
+        window.fill("#action [type=password]", TOKEN)
+        window.click("button.do")
+        window.wait(f"{STATE} === 'good'")
+        assert (window.texts("#loss"), window.run(GREEN)) == ([""], True)
+
+
+@needs_browser
+def test_standbys_are_listed_and_weaker_settings_can_be_accepted(window):
+    story = "given healthy backups=yes\nstart size=3\nrecord stored\nsubscribed fw-1\n"
+    story += "running etcd-1 etcd-2 etcd-3 reconciled\nschedulers node1 node2:backup-url=s3://b"
+    with opened(window, story):
+        window.wait(SHOWN.format("schedulers"), "Standby: node2 (a:1), version 1")
+        assert window.texts("#schedulers li") == ["Has -backup-url=s3://b (active: not set)."]
+        window.wait(SHOWN.format("findings"), "Backups have stopped")
+        window.press("Accept the weaker settings")
+        window.fill("#action [type=password]", TOKEN)
+        window.click("button.do")
+        window.wait(SHOWN.format("dialog"), "no longer has -backup-url=s3://bucket/etcd")
+
+
+def outage(shown):
+    """325 s without writes, noticed after 85 s.  There were 40 writes per second before it, and 12
+    after it."""
+    shown.became(540, "healthy")
+    shown.happened(540, "leader", "etcd-1 is the leader", member="etcd-1")
+    shown.happened(440, "leader", "there is no leader", member="")
+    shown.became(445, "down", noticed_after=85, cause="two machines failed")
+    shown.happened(125, "reseed", "reseed done", True, repair="reseeded", data="Writes are lost.")
+    shown.became(120, "at_risk", serving=True)
+    shown.became(110, "healthy", serving=True)
+    shown.happened(100, "leader", "etcd-3 is the leader", member="etcd-3")
+    writes = [40.0] * 20 + [None] * 22 + [12.0] * 8
+    series = {
+        "every_seconds": 15,
+        "since": (shown.began - timedelta(seconds=15 * len(writes))).isoformat(),
+        "writes_per_second": writes,
+        "commit_seconds": [one and 0.0042 for one in writes],
+        "db_bytes": [one and 20480 for one in writes],
+    }
+    shown.measured = {"measurements": [series]}
+
+
+def bars(window, lane):
+    """(name, duration) of each bar in a lane of the timeline, from left to right."""
+    window.wait("document.querySelector(arguments[0])", f".lane.{lane} text")
+    script = """return [...document.querySelectorAll(arguments[0])]
+        .sort((a, b) => a.getBBox().x - b.getBBox().x).map((x) => x.getAttribute("aria-label"))"""
+    labels = window.run(script, f".lane.{lane} g")
+    return [(one.partition(" from ")[0], one.partition("(")[2][:-1]) for one in labels]
+
+
+@needs_browser
+def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
+    with opened(window, "given healthy", prepare=outage):
+        past = [("Healthy", "1 min 35 s"), ("DOWN", "5 min 25 s"), ("At risk", "10 s")]
+        assert bars(window, "availability")[:-1] == past
+        assert window.texts(".availability .warning text") == []  # its label would be cut
+        window.hover(".availability .bad")
+        window.wait(SHOWN.format("timeline"), "(5 min 25 s)")
+
+
+@needs_browser
+def test_the_leaders_bar_ends_when_there_is_no_known_leader(window):
+    """It does not start again when the cluster recovers."""
+    with opened(window, "given healthy", prepare=outage):
+        first, second = bars(window, "leader")
+        assert (first, second[0]) == (("etcd-1", "1 min 40 s"), "etcd-3")
+
+
+@needs_browser
+def test_the_timeline_shows_the_history_of_older_versions(window):
+    def history(shown):
+        shown.happened(100, "phase", phase="healthy", serving=True)
+        shown.happened(90, "leader", member="etcd-1")
+        shown.happened(70, "phase", phase="degraded", serving=True)
+        shown.happened(50, "reseed", quorum=False)
+        shown.happened(45, "phase", phase="reseeding", serving=False)
+        shown.became(40, "healthy", serving=True)
+        shown.happened(20, "phase", "planned work", phase="degraded", serving=True)
+
+    with opened(window, "given healthy", prepare=history):
+        past = [("Healthy", "30 s"), ("At risk", "20 s"), ("DOWN", "10 s")]
+        assert bars(window, "availability")[:-1] == past
+        assert bars(window, "leader") == [("etcd-1", "40 s")]
+
+
+@needs_browser
+def test_the_statechart_marks_the_current_phase(window):
+    with opened(window, "given healthy\nfailed etcd-2"):
+        window.wait("document.querySelector('#statechart summary')")
+        window.run("document.querySelector('#statechart summary').click()")
+        lit = "document.querySelector('.chart g.lit')?.textContent"
+        assert window.wait(lit).endswith("reconfiguring")
+
+
+@needs_browser
+def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
+    """A violation of the Content-Security-Policy would be an error in the console."""
+    values = """[...document.querySelectorAll(".u-series:last-child .u-value")]
+        .map((x) => x.textContent).join() === arguments[0]"""
+    with opened(window, "given healthy", prepare=outage):
+        window.press("10 min")
+        window.hover("h1")
+        window.wait(values, "12,4.2 ms,20 KiB")
+        window.hover(".u-over", 0.05)
+        window.wait(values, "40,4.2 ms,20 KiB")
+        window.hover(".u-over", 0.5)
+        window.wait(values, "no data,no data,no data")
+        window.drag(".u-over", 0.6, 0.95)
+        window.wait(SHOWN.format("graphs"), "peak 12")
+        window.press("Reset zoom")
+        window.wait(SHOWN.format("graphs"), "peak 40")
+        assert window.errors() == []
+
+
+@needs_browser
+@pytest.mark.parametrize("secure", [True, False])
+def test_an_incident_is_one_entry_that_opens_and_can_be_copied(window, secure):
+    with opened(window, "given healthy", prepare=outage) as shown:
+        window.wait("document.querySelector('.graph canvas')")
+        window.click(".incident summary")
+        (summary,) = window.texts(".incident > summary")
+        assert "Two machines failed" in summary
+        assert "lasted 5 min 35 s · 5 min 25 s without writes possible data loss" in summary
+        assert window.texts(".incident .actions span") == ["Reseeded"]
+        window.click(".incident details summary")
+        window.wait(SHOWN.format("incidents"), "reseed done")
+        assert "etcd-3 is the leader" not in window.texts(".incident")[0]
+        allowed = ["clipboardReadWrite", "clipboardSanitizedWrite"]
+        window.cdp("Browser.grantPermissions", permissions=allowed, origin=shown.url)
+        window.run("window.clipboard = navigator.clipboard")
+        if not secure:  # as with plain HTTP on any host but localhost
+            window.run("delete Navigator.prototype.clipboard")
+        window.click(".incident button")
+        window.wait(SHOWN.format("incidents"), "Copied")
+        (incident,) = json.loads(shown.get("/v1/incidents")[1])["incidents"]
+        assert window.run("return clipboard.readText()") == incident["report"]
+        window.press("Show on timeline")
+        window.wait(SHOWN.format("timeline"), "Reset zoom")
+
+
+@needs_browser
+def test_events_can_be_filtered(window):
+    listed = "#events li span:last-child"
+    with opened(window, "given healthy", prepare=outage):
+        window.wait(SHOWN.format("events"), "reseed done")
+        window.fill("#events [name=kind]", "leader")
+        assert len(window.texts(listed)) == 3
+        window.fill("#events [name=search]", "LEADER etcd-1")
+        assert window.texts(listed) == ["etcd-1 is the leader"]
+        window.run("document.querySelector('#events [name=warnings]').click()")
+        window.wait(SHOWN.format("events"), "No events match")
+        window.fill("#events [name=kind]", "")
+        window.fill("#events [name=search]", "")
+        assert window.texts(listed) == ["reseed done"]
+
+
+LOG = b"""\
+{"level":"info","ts":"2026-12-21T04:00:00.250+0100","msg":"ready <b>","term":2}
+{"level":"warn","ts":"2026-12-21T03:00:01.000Z","msg":"slow fdatasync","took":"2s"}
+at=2026-12-21T03:00:02.000Z level=ERROR where=executor msg=note what="etcd \\"exited\\""
+I1221 03:00:03.584750  1632 fetcher.cpp:615] Fetched
+panic: out of memory
+"""
+
+
+@contextmanager
+def log_viewer(window, content, guarded=False):
+    """The viewer for etcd-1, whose agent has this content in every file."""
+    agent = Page("given healthy").now[0].record.members[0].tasks[-1].agent_id
+    with mesos(content, agent=agent) as sandboxes:
+        with opened(window, "given healthy", MemberLogs(sandboxes, guarded)):
+            window.wait("document.querySelector(`[aria-label='Manage etcd-1']`)")
+            window.click("[aria-label='Logs of etcd-1']")
+            yield
+
+
+@needs_browser
+def test_log_lines_are_parsed_and_filtered(window):
+    with log_viewer(window, LOG):
+        window.wait(SHOWN.format("logs"), "5 of 5 lines")
+        first = ["12-21 03:00:00.250", "info", "ready <b> term=2"]
+        assert window.texts(".lines li:first-child > *") == first
+        assert window.texts(".lines .level") == ["info", "warn", "error", "info", ""]
+        window.fill("#logs [name=level]", "error")
+        assert window.texts(".message") == ['note: etcd "exited"', "panic: out of memory"]
+        window.fill("#logs [name=level]", "warn")
+        window.fill("#logs [name=search]", "took=2s")
+        assert window.texts(".message") == ["slow fdatasync"]
+
+
+@needs_browser
+def test_the_log_viewer_follows_partial_lines_and_rotation(window):
+    content = bytearray(LOG * 20 + b'{"level":"info","ms')
+    with log_viewer(window, content):
+        window.wait(SHOWN.format("logs"), "101 of 101 lines")
+        content += b'g":"completed"}\n' + LOG
+        window.wait(SHOWN.format("logs"), "106 of 106 lines")
+        assert window.texts(".message")[100] == "completed"
+        below = "const x = document.querySelector('.lines'); return x.scrollHeight - x.scrollTop"
+        assert window.run(f"{below} - x.clientHeight") <= 1
+        content[:] = b"a new file\n"
+        window.wait(SHOWN.format("logs"), "a new file")
+
+
+@needs_browser
+def test_the_log_viewer_asks_for_the_token_if_it_is_needed(window):
+    with log_viewer(window, LOG, guarded=True):
+        window.fill("#logs [type=password]", TOKEN)
+        window.press("Log in")
+        window.wait(SHOWN.format("logs"), "slow fdatasync")
+
+
+@needs_browser
+def test_the_restore_picker_previews_a_backup_and_rejects_bad_times(window):
+    with opened(window, "given-logged") as shown:
+        (backup,) = json.loads(shown.get("/v1/backups")[1])["backups"]
+        window.press("Restore")
+        window.wait(SHOWN.format("dialog"), f"Restore a backup: {backup['name']}")
+        window.wait("document.querySelector('button.do:enabled')")
+        window.fill("#action [pattern]", "c")
+        window.press("Cancel")
+        window.press("Restore")
+        assert window.run("return document.querySelector('#action [pattern]').value") == ""
+        window.press("Cancel")
+        window.fill("#restore-time", "yesterday")
+        assert window.texts(".picker button") == []
+        window.fill("#restore-time", "2020-01-01 00:00:00")
+        window.wait(SHOWN.format("timeline"), "outside the restorable windows")
+        window.press("Preview restore")
+        window.wait("document.querySelector('.preview.refused')")
+        assert window.run("return document.querySelector('button.do').disabled")
+
+
+OVERFLOWING = """return [...document.querySelectorAll("section, .graph, #tiles > div, .lane g")]
+    .filter((x) => x.matches("g") ? x.getBBox().width > x.firstChild.getBBox().width + 1
+                                  : x.scrollWidth > x.clientWidth)
+    .map((x) => x.id || x.textContent)"""
+"""The cards and bars that are too narrow for their content."""
+
+
+@needs_browser
+@pytest.mark.parametrize("width", [320, 390, 1100, 1440])
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_it_fits(window, tmp_path, width, scheme):
+    """Long words wrap, and HTML in an event is shown as text."""
+    story = "given-logged\nfailed etcd-2"
+    with opened(window, story, prepare=outage, width=width, scheme=scheme) as shown:
+        window.wait("document.querySelector('.graph canvas')")
+        window.click(".incident summary")
+        text = "<img src=x onerror=alert(1)> </script>" + 300 * "x"
+        shown.events.add(HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True), 0.0)
+        window.wait(SHOWN.format("events"), text)
+        window.picture(tmp_path / "page.png")
+        assert window.run("return document.documentElement.scrollWidth") == width
+        assert window.run(OVERFLOWING) == []
+        assert window.run("return document.images.length") == 0
+        assert window.errors() == []
+
+
+@needs_browser
+def test_a_standby_shows_the_leaders_picture(window):
+    """It also links to the active scheduler, where changes are made."""
+    with served("given healthy\nfailed etcd-2") as leader:
+        outage(leader)
+        address = leader.url.split("/")[2]
+        with scheduler(standby=True, holder=f"node-2, process 7, admin {address}") as standby:
+            window.open(f"http://{standby.address}/")
+            window.wait(SHOWN.format("findings"), "etcd-2 is dead")
+            assert window.run("return document.documentElement.dataset.state") == "warning"
+            assert window.run("return document.querySelector('#standby a').href") == leader.url
+            assert window.run("return document.getElementById('actions').innerText") == ""
+            window.wait(SHOWN.format("incidents"), "Two machines failed")
+            assert standby.asked("GET", "/dashboard/leader/operations")[0] == 404
+            leader.server.close()
+            window.wait(SHOWN.format("connection"), "No answer from the active scheduler")
+            window.open("about:blank")
+
+
+@needs_browser
+def test_a_standby_whose_leader_is_silent_claims_nothing(window):
+    """It knows only which scheduler is active."""
+    holder = f"node-2, process 7, admin 127.0.0.1:{free_port()}"
+    with scheduler(standby=True, holder=holder) as standby:
+        window.open(f"http://{standby.address}/")
+        window.wait(SHOWN.format("standby"), holder)
+        assert window.run("return document.documentElement.dataset.state") == "unknown"
+        window.open("about:blank")
+
+
+@needs_browser
+def test_commands_that_can_lose_data_need_a_confirmation(window):
+    """The dialog shows the dry run, asks for the cluster's name, and shows the answer."""
+    with scheduler() as running:
+        window.open(f"http://{running.address}/")
+        window.wait("document.querySelector('.dangerous summary')")
+        window.run("document.querySelector('.dangerous summary').click()")
+        window.press("Reseed from a survivor")
+        window.wait(SHOWN.format("dialog"), "Nothing would be done: not now")
+        assert window.run("return document.querySelector('button.do').disabled")
+        window.press("Cancel")
+        window.press("Restore a backup")
+        assert window.run("return document.querySelector('#action input[name=source]') !== null")
+        window.press("Cancel")
+        window.press("Uninstall")
+        window.fill("#action [type=password]", TOKEN)
+        for name, valid in (("", False), ("another", False), ("c", True)):
+            window.fill("#action [pattern]", name)
+            assert window.run("return document.getElementById('action').checkValidity()") is valid
+        window.run("document.querySelector('button.do').click()")
+        window.wait(SHOWN.format("dialog"), "Uninstalling cluster c")
+        assert running.runtime.model.record.uninstalling
+        window.open("about:blank")
+
+
+@needs_browser
+def test_it_asks_for_the_token_once(window):
+    """A wrong token is rejected.  After a valid one, the page shows the operator's name."""
+    with scheduler() as running:
+        window.open(f"http://{running.address}/")
+        for token, said in (("wrong", "The token is wrong"), (TOKEN, "Not now: ")):
+            window.press("Pause")
+            window.fill("#action [type=password]", token)
+            window.run("document.querySelector('button.do').click()")
+            window.wait(SHOWN.format("dialog"), said)
+            window.press("Cancel")
+        window.wait(SHOWN.format("login"), "alice")
+        window.open(f"http://{running.address}/")
+        window.wait(SHOWN.format("login"), "alice")
+        window.press("Pause")
+        assert window.run("return document.querySelector('#action [type=password]')") is None
+        window.press("Cancel")
+        window.press("Log out")
+        window.press("Pause")
+        assert window.run("return document.querySelector('#action [type=password]') !== null")
+        window.open("about:blank")
+
+
+@needs_browser
+def test_each_member_has_a_menu_of_commands(window):
+    """The leader's menu does not offer to make it the leader."""
+    with opened(window, "given healthy"):
+        window.click("[aria-label='Manage etcd-1']")
+        offered = "return [...document.querySelectorAll('#dialog li button')].map(x => x.innerText)"
+        assert window.run(offered) == ["Restart", "Replace"]
+        window.press("Replace")
+        window.wait(SHOWN.format("dialog"), "Replace: etcd-1")
+        window.press("Cancel")
+        window.press("Resize")
+        sizes = "return [...document.querySelectorAll('#action option')].map(x => x.value)"
+        assert window.run(sizes) == ["", "1", "2", "4", "5", "6", "7"]
+        assert window.run("return document.getElementById('action').checkValidity()") is False
+        assert window.errors() == []
+
+
+@needs_browser
+def test_a_member_that_has_yet_to_be_started_outside_is_shown(window):
+    """It has no address yet.  The next external member is typed, not chosen from a list."""
+    with opened(window, "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"):
+        window.wait("document.querySelectorAll('#members tbody tr').length === 4")
+        window.press("Move out of Mesos")
+        assert window.run("return document.querySelector('#action input[name=member]') !== null")
+        assert window.errors() == []
+
+
+@needs_browser
+@pytest.mark.parametrize("width", [1280, 390])
+def test_proxies_are_listed_as_text_with_the_first_expiry_on_top(window, width, tmp_path):
+    markup = "<img/src=x>" + "W" * 80
+
+    def report_proxies(shown):
+        shown.move_to_the_present()
+        days_left = {"app-1": 300, "app-2": 10, markup: -1}
+        admin = Scheduler(None, f"127.0.0.1:{shown.server.port}")
+        for host, days in days_left.items():
+            send(admin, proxy_header(host=host, certificate_expiry=time.time() + days * 86400))
+        send(admin, *(proxy_header(host=f"plain-{n}") for n in range(20)))
+
+    with opened(window, "given healthy", prepare=report_proxies, width=width) as shown:
+        window.wait(SHOWN.format("findings"), f"1 proxy reports an expired certificate ({markup}")
+        window.picture(tmp_path / "proxies.png")
+        assert window.texts("#proxies strong")[:3] == [markup, "app-2", "app-1"]
+        assert window.texts("#proxies summary") == ["18 more"]
+        assert window.run(f"return {STATE}") == "good"
+        assert window.run("return document.documentElement.scrollWidth") <= width
+        assert escape(markup) in shown.get("/")[1]
+        assert window.errors() == []

@@ -1,0 +1,152 @@
+"""The admin port lists the proxies that ask it, and trusts nothing in their reports."""
+
+import json
+from contextlib import contextmanager
+
+import pytest
+
+from etcdmesos.adapters.admin.recent_proxies import LISTED_SECONDS, MAX_PROXIES
+from etcdmesos.certificates.contents import DAY
+from etcdmesos.cli import ctl
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.units import iso
+from tests.cli.ctl.test_status import HEALTHY, ONE_DEAD, on_a_terminal, showing
+from tests.cluster.documented import status_validator
+from tests.cluster.test_report import staged
+from tests.support.admin_stand import Scheduler, scheduler
+
+
+def proxy_header(**changes):
+    """Return the header as released proxies send it."""
+    fields = {
+        "framework": "etcd-c",
+        "host": "app-1",
+        "listen": "127.0.0.1:2379",
+        "version": "0.1.0",
+        "certificate_expiry": None,
+    }
+    return json.dumps(fields | changes)
+
+
+def send(admin, *headers):
+    for header in headers:
+        assert admin.asked("GET", "/stats", headers={"Etcd-Mesos-Proxy": header})[0] == 200
+
+
+def get(admin, path="/v1/status"):
+    return json.loads(admin.asked("GET", path)[1])
+
+
+def hosts(admin):
+    return [proxy["host"] for proxy in get(admin)["proxies"]]
+
+
+@contextmanager
+def admin_after(story):
+    """Yield the admin port at the end of `story`, and the Unix time at which its clock stands."""
+    model, now = staged(story)
+    with showing([(model, now)]) as address:
+        yield Scheduler(None, address), model.unix_time(now)
+
+
+def status_text(capsys, admin, *flags):
+    ctl.run([f"-admin={admin.address}", "status", *flags], {})
+    return capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("remaining", "state", "words", "reasons"),
+    [
+        (30 * DAY + 1, "valid", "valid until", []),
+        (30 * DAY, "expiring", "expires at", ["proxy_certificate_expires"]),
+        (0, "expired", "expired at", ["proxy_certificate_expired"]),
+    ],
+)
+def test_the_finding_lasts_from_30_days_before_the_expiry_until_the_renewal(
+    capsys, remaining, state, words, reasons
+):
+    with admin_after(HEALTHY) as (admin, now):
+        expiry = iso(now + remaining)
+        send(admin, proxy_header(certificate_expiry=now + remaining, added_by_a_later_version=1))
+        status = Client(ClientConfig(admin=admin.address)).status()
+        status_validator().validate(status.document)
+        [proxy] = status.proxies
+        assert (proxy.certificate, proxy.certificate_expires_at) == (state, expiry)
+        assert status.healthy
+        findings = get(admin, "/v1/findings")["findings"]
+        assert [finding["reason"] for finding in findings] == reasons
+        assert status.document["findings"] == findings
+        metrics = admin.asked("GET", "/metrics")[1]
+        assert f'etcd_mesos_findings{{name="proxy_certificate"}} {len(reasons)}.0' in metrics
+        assert "app-1" not in metrics
+        text = status_text(capsys, admin)
+        assert f"app-1 (127.0.0.1), version 0.1.0, certificate {words} {expiry}" in text
+        assert text.count("proxy_certificate: ") == len(reasons)
+        ctl.run([f"-admin={admin.address}", "explain"], {})
+        assert capsys.readouterr().out.count("lists the proxies") == len(reasons)
+
+        send(admin, proxy_header(certificate_expiry=now + 365 * DAY))
+        assert (hosts(admin), get(admin)["findings"]) == (["app-1"], [])
+
+
+def test_malformed_reports_and_those_for_another_framework_are_ignored():
+    bad_words = ("", "\x1b[2J", "a\n", "run this", "\u202e", "\ud800", "x" * 101, 7, None, ["a"])
+    bad_times = ("soon", True, -1, 1e300, 10**400, float("nan"), float("inf"), [])
+    with admin_after(HEALTHY) as (admin, _):
+        send(admin, "", "{", "{}", "[]", "null", '"host"', "\xff", "[" * 4000)
+        send(admin, proxy_header(framework="staging"), proxy_header(padding="x" * 5000))
+        for field in ("framework", "host", "listen", "version"):
+            send(admin, *(proxy_header(**{field: word}) for word in bad_words))
+        send(admin, *(proxy_header(certificate_expiry=time) for time in bad_times))
+        assert hosts(admin) == []
+
+
+def test_a_proxy_is_listed_until_it_stops_asking():
+    model, now = staged(HEALTHY)
+    snapshots = [(model, now)]
+    with showing(snapshots) as address:
+        admin = Scheduler(None, address)
+        send(admin, proxy_header(host="running"), proxy_header(host="stopped"))
+        snapshots.append((model, now + LISTED_SECONDS - 1))
+        send(admin, proxy_header(host="running"))
+        assert hosts(admin) == ["running", "stopped"]
+        snapshots.append((model, now + LISTED_SECONDS + 1))
+        assert hosts(admin) == ["running"]
+
+
+def test_a_flood_is_bounded_and_changes_only_the_list_and_one_finding(capsys):
+    paths = ("/stats", "/healthz", "/events", "/v1/incidents")
+    with admin_after(HEALTHY) as (admin, now):
+        responses = [admin.asked("GET", path) for path in paths]
+        status = get(admin)
+        line_count = status_text(capsys, admin).count("\n")
+        send(admin, proxy_header(host="real"))
+        send(
+            admin,
+            *(proxy_header(host=f"x{n}", certificate_expiry=now) for n in range(MAX_PROXIES + 5)),
+        )
+        send(admin, proxy_header(host="real", version="0.2.0"))
+
+        flooded = get(admin)
+        assert len(flooded["proxies"]) == MAX_PROXIES
+        assert flooded["proxies"][-1]["version"] == "0.2.0"
+        [finding] = flooded["findings"]
+        assert f"{MAX_PROXIES - 1} proxies" in finding["text"]
+        assert flooded | {"proxies": [], "findings": []} == status
+        assert [admin.asked("GET", path) for path in paths] == responses
+        assert status_text(capsys, admin).count("\n") <= line_count + 3
+        assert status_text(capsys, admin, "-v").count("Proxy: ") == MAX_PROXIES
+
+
+def test_proxies_do_not_push_a_problem_off_the_screen():
+    with admin_after(ONE_DEAD) as (admin, _):
+        send(admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc"))
+        screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")
+    assert "etcd-2 is dead" in screen
+    assert len(screen.splitlines()) < 24
+
+
+def test_a_standby_raises_no_finding():
+    with scheduler(standby=True) as standby:
+        send(standby, proxy_header(certificate_expiry=0))
+        assert (hosts(standby), get(standby)["findings"]) == (["app-1"], [])

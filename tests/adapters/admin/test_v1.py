@@ -1,0 +1,192 @@
+"""The HTTP API under /v1, as its clients see it."""
+
+import http.client
+import json
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from etcdmesos.adapters.admin import watch
+from etcdmesos.adapters.admin.watch import MOST_FOLLOWERS
+from etcdmesos.cluster.state.events import Disconnected
+from etcdmesos.cluster.status import v1 as v1_bodies
+from tests.cluster.test_report import staged
+from tests.support.admin_stand import HOLDER, TOKEN, scheduler
+from tests.support.waiting import until
+
+
+@pytest.fixture(scope="module")
+def leader():
+    with scheduler() as running:
+        yield running
+
+
+@contextmanager
+def followed(leader, query="", headers=None):
+    """The answer of /v1/watch, while it lasts."""
+    connection = http.client.HTTPConnection(leader.address, timeout=60)
+    try:
+        connection.request("GET", f"/v1/watch{query}", headers=headers or {})
+        yield connection.getresponse()
+    finally:
+        connection.close()
+
+
+def messages(answer):
+    """Each as its fields; a comment has none."""
+    fields = {}
+    while line := answer.readline().decode():
+        if line == "\n":
+            yield fields
+            fields = {}
+        else:
+            name, _, value = line.rstrip("\n").partition(": ")
+            fields[name] = value
+
+
+def the_event(answer, text):
+    """The next one that tells of `text`."""
+    return next(m for m in messages(answer) if m.get("event") == "event" and text in m["data"])
+
+
+def test_what_happens_is_told_as_it_happens(leader):
+    """The status first, for whoever has just come, and again once it has changed."""
+    with followed(leader) as answer:
+        assert answer.getheader("Content-Type").startswith("text/event-stream")
+        told = messages(answer)
+        status = next(m for m in told if m.get("event") == "status")
+        assert json.loads(status["data"]) == json.loads(leader.asked("GET", "/v1/status")[1])
+        leader.runtime.post(Disconnected(reason="the cable is out"))
+        event = json.loads(the_event(answer, "the cable is out")["data"])
+        assert (event["kind"], event["warning"]) == ("master", True)
+
+
+def test_who_comes_is_shown_what_was_just_ordered(monkeypatch):
+    """Not what somebody else was shown before that."""
+    monkeypatch.setattr(watch, "TICK", 30.0)
+
+    def phase():
+        with followed(running, "?only=status") as answer:
+            status = next(m for m in messages(answer) if m.get("event") == "status")
+            return json.loads(status["data"])["phase"]
+
+    with scheduler() as running:
+        assert phase() == "recovering"
+        token = {"Authorization": f"Bearer {TOKEN}"}
+        told = json.dumps({"cluster": "c"})
+        assert running.asked("POST", "/v1/operations/uninstall", told, token)[0] == 202
+        assert phase() == "uninstalling"
+
+
+def test_who_comes_back_hears_what_was_missed(leader):
+    """And nothing twice; after another scheduler's event, or one from before a restart, all."""
+    for reason in ("the first", "the second"):
+        leader.runtime.post(Disconnected(reason=reason))
+    with followed(leader, "?only=event") as answer:
+        first = the_event(answer, "the first")["id"]
+    for query, headers in ((f"?only=event&after={first}", {}), ("", {"Last-Event-ID": first})):
+        with followed(leader, query, headers) as answer:
+            event = next(m for m in messages(answer) if m.get("event") == "event")
+            assert "the second" in event["data"]
+    events = json.loads(leader.asked("GET", f"/v1/events?after={first}")[1])["events"]
+    assert "the second" in events[0]["text"]
+    everything = leader.asked("GET", "/v1/events")[1]
+    assert leader.asked("GET", "/v1/events?after=00000000-7")[1] == everything
+
+
+def test_silence_does_not_last(leader, monkeypatch):
+    """Otherwise nobody could tell it from a broken connection."""
+    monkeypatch.setattr(watch, "HEARTBEAT", 0.5)
+    with followed(leader, "?only=status") as answer:
+        assert any("" in message for message in messages(answer))
+
+
+def test_so_many_may_follow_and_no_more(leader):
+    """The next one is told so, and finds room when another one has left."""
+    with ExitStack() as crowd:
+        for _ in range(MOST_FOLLOWERS):
+            assert crowd.enter_context(followed(leader)).status == 200
+        status, body = leader.asked("GET", "/v1/watch")
+        assert (status, json.loads(body)["status"]) == (503, 503)
+
+    def room():
+        with followed(leader) as answer:
+            return answer.status == 200
+
+    until(room, "there is room again")
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status", "says"),
+    [
+        ("GET", "/v1/nothing", 404, ""),
+        ("POST", "/v1/status", 405, ""),
+        ("DELETE", "/v1/events", 405, ""),
+        ("GET", "/v1/events?after=7", 400, "'7' is not the id of an event"),
+        ("GET", "/v1/watch?only=all", 400, "must be status or event"),
+    ],
+)
+def test_errors_are_json(leader, method, path, status, says):
+    """With one line for people."""
+    answered, body = leader.asked(method, path)
+    told = json.loads(body)
+    assert (answered, told["status"]) == (status, status)
+    assert says in told["detail"]
+
+
+def test_operations_are_asked_for_with_the_token():
+    """202 and what is being done, or a problem that says why not."""
+
+    def asked(running, name, told, token=TOKEN):
+        headers = {"Authorization": f"Bearer {token}"}
+        path = f"/v1/operations/{name}"
+        status, body = running.asked("POST", path, json.dumps(told), headers)
+        return status, json.loads(body)
+
+    with scheduler(standby=True) as standby:
+        status, said = asked(standby, "backup", {})
+        assert (status, HOLDER in said["detail"]) == (409, True)
+    with scheduler() as running:
+        names = [
+            one["name"]
+            for one in json.loads(running.asked("GET", "/v1/operations")[1])["operations"]
+        ]
+        assert "uninstall" in names
+        assert asked(running, "uninstall", {"cluster": "c"}, "wrong")[0] == 401
+        status, said = asked(running, "uninstall", {"cluster": "another"})
+        assert (status, said["detail"]) == (
+            409,
+            "this scheduler manages cluster c, not another",
+        )
+        status, said = asked(running, "uninstall", {"cluster": "c"})
+        assert (status, said["text"].startswith("uninstalling cluster c: ")) == (202, True)
+
+
+def test_a_dry_run_takes_what_the_operation_takes(leader):
+    """In the query, as nothing is posted."""
+    path = "/v1/operations/declare-dead/dry-run"
+    told = json.loads(leader.asked("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
+    assert told["refused"] == "there is no member etcd-1; the members are: none"
+    status, body = leader.asked("GET", path)
+    assert (status, "'members' is missing" in json.loads(body)["detail"]) == (400, True)
+
+
+def test_a_head_is_answered_at_once(leader):
+    """Also of what has no end."""
+    assert leader.asked("HEAD", "/v1/watch") == (200, "")
+
+
+def test_prometheus_is_told_where_members_are():
+    """In the form of its http_sd_configs; whoever has not joined yet has no metrics."""
+    model, now = staged("given healthy\nfailed etcd-2")
+    first, *_ = told = v1_bodies.targets(model, now)
+    assert first == {
+        "targets": ["10.0.0.97:31001"],
+        "labels": {
+            "__scheme__": "http",
+            "cluster": "c",
+            "member": "etcd-1",
+            "hostname": "host-a",
+        },
+    }
+    assert [one["labels"]["member"] for one in told] == ["etcd-1", "etcd-3"]

@@ -1,0 +1,54 @@
+"""A snapshot's file shows what etcd itself would, whatever was written, deleted and compacted."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
+from etcdmesos.backups.keys import Difference, Entry
+from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
+
+
+def write(keys: Keys, texts: dict[bytes, bytes]) -> None:
+    """All of `texts`, where no key may be there yet."""
+    wanted = [Entry(key=key, value=value) for key, value in texts.items()]
+    for first in range(0, len(wanted), 100):
+        batch = [Difference(in_backup=one, in_cluster=None) for one in wanted[first : first + 100]]
+        assert keys.put_back(batch) == []
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
+    chance = random.Random(version)
+    with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
+        gateway = Gateway(cluster.members[0].client_url, PATIENCE)
+        keys = Keys([gateway])
+        texts = {
+            f"/{n % 7}/{n:05}".encode(): chance.randbytes(chance.choice((0, 10, 5000)))
+            for n in range(3000)
+        }
+        write(keys, texts)
+        etcdctl(version, gateway.client_url, "del", "--prefix", "/3/")
+        etcdctl(version, gateway.client_url, "put", "/3/00003", "again")
+        gateway.compact(keys.revision(b"/") - 1)
+        etcdctl(version, gateway.client_url, "del", "/5/00005")
+        path = tmp_path / "snapshot.db"
+        etcdctl(version, gateway.client_url, "snapshot", "save", str(path))
+        with Database(path) as database:
+            for prefix in (b"/", b"/3/", b"/5/", b"/none/"):
+                found = list(database.newest(prefix))
+                assert found == list(keys.below(prefix))
+        assert len(found) == 0
+
+
+def test_what_is_no_snapshot_is_refused(tmp_path):
+    for content in (b"", b"text", b"\0" * 8192):
+        path = tmp_path / "file"
+        path.write_bytes(content)
+        with pytest.raises(NotReadable):
+            Database(path)

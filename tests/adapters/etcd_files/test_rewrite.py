@@ -1,0 +1,189 @@
+"""What the snapshot writer promises its callers: errors, files, leases and memory."""
+
+from __future__ import annotations
+
+import hashlib
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, facts_of, rewrite
+from etcdmesos.backups.changes import Change, Revision
+from etcdmesos.backups.restored import UNKNOWN_TTL
+from tests.adapters.etcd.recorded_etcd import running
+from tests.support.real_etcd import VERSIONS
+from tests.support.waiting import LIMIT
+
+pytestmark = pytest.mark.real
+LAST = 41
+"""The revision of the snapshot."""
+
+
+def put(number: int, key: bytes = b"key", size: int = 1, lease: int = 0, ttl: int = 0) -> Revision:
+    entry = encoded({1: key, 2: number, 3: number, 4: 1, 5: bytes(size), 6: lease})
+    return Revision(number, 0.0, (Change(False, entry),), ((lease, ttl),) if lease else ())
+
+
+@pytest.fixture(scope="module")
+def snapshot(tmp_path_factory) -> Path:
+    """With branches, overflow pages, inline buckets, free pages, and lease 1 of 1,000 s."""
+    folder = tmp_path_factory.mktemp("snapshot")
+    with running(VERSIONS[-1], folder) as etcd:
+        etcd.call("Lease/LeaseGrant", {1: 1000, 2: 1})
+        for n in range(2, LAST + 1):
+            etcd.call("KV/Put", {1: b"%d" % (n % 9), 2: bytes(5000 if n % 9 == 0 else 300), 3: 1})
+        etcd.compact(20)
+        return etcd.save(folder / "snapshot.db")
+
+
+def test_the_same_input_gives_the_same_private_file(snapshot, tmp_path):
+    first, second = tmp_path / "first", tmp_path / "second"
+    second.write_bytes(bytes(10**6))
+    written = rewrite(snapshot, first, map(put, range(LAST + 1, 60)))
+    overlapping = [*range(2, 50), *range(45, 60)]
+    assert rewrite(snapshot, second, map(put, overlapping), room=written.size) == written
+    content = second.read_bytes()
+    assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False, {})
+    assert first.read_bytes() == content
+    assert first.stat().st_mode & 0o777 == second.stat().st_mode & 0o777 == 0o600
+
+
+def test_history_is_dropped_only_if_it_does_not_fit(snapshot, tmp_path):
+    revisions, path = [put(n, size=5000) for n in range(LAST + 1, 90)], tmp_path / "new"
+    whole = rewrite(snapshot, path, revisions)
+    small = rewrite(snapshot, path, iter(revisions), room=whole.size - 1)
+    content = path.read_bytes()
+    assert small == (89, len(content), hashlib.sha256(content).hexdigest(), True, {})
+    assert small.size < whole.size / 3
+    assert list(tmp_path.iterdir()) == [path]
+
+
+@pytest.mark.parametrize(
+    ("revisions", "until", "missing"),
+    [
+        ([put(43)], 0, 42),
+        ([put(42), put(44)], 44, 43),
+        ([put(42), put(43)], 50, 44),
+        ([], 42, 42),
+        ([Revision(42, 0.0, ())], 0, 42),
+    ],
+)
+def test_a_missing_revision_is_named(snapshot, tmp_path, revisions, until, missing):
+    with pytest.raises(MissingRevision, match=f"revision {missing} "):
+        rewrite(snapshot, tmp_path / "new", revisions, until=until)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("error", [ValueError("x"), IndexError("x"), OSError("x")])
+def test_revisions_are_read_only_as_far_as_needed_and_may_fail(snapshot, tmp_path, error):
+    def revisions(last):
+        yield from map(put, range(LAST + 1, last + 1))
+        raise error
+
+    for until in (30, LAST, 45):
+        assert rewrite(snapshot, tmp_path / "new", revisions(until), until=until).revision == until
+    with pytest.raises(type(error)) as raised:
+        rewrite(snapshot, tmp_path / "new", revisions(45))
+    assert raised.value is error
+    assert not list(tmp_path.iterdir())
+
+
+def test_the_source_is_never_overwritten(snapshot):
+    with pytest.raises(ValueError, match="in place"):
+        rewrite(snapshot, snapshot)
+    assert facts_of(snapshot).revision == LAST
+
+
+def test_each_lease_has_its_last_known_ttl(snapshot, tmp_path):
+    """There are more leases than the writer holds in memory."""
+    many = [(lease, 77) for lease in range(10, 12_000)]
+    leases = [(1, 0), (2, 0), (3, 5), (4, 5), (5, 0), (2**64 - 1, 9), *many, (3, 0), (4, 6), (5, 7)]
+    revisions = (put(n, lease=one, ttl=ttl) for n, (one, ttl) in enumerate(leases, LAST + 1))
+    rewrite(snapshot, tmp_path / "new", revisions)
+    with Database(tmp_path / "new") as database:
+        stored = [Message(value) for _, value in database.reader.entries(b"lease")]
+    expected = [(1, 1000), (2, UNKNOWN_TTL), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
+    assert [(one.number(1), one.number(2)) for one in stored] == expected
+
+
+def test_reports_the_guessed_ttls_of_leases_that_have_a_key(snapshot, tmp_path):
+    """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
+    puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
+    revisions = (put(n, key, 1, lease, ttl) for n, (key, lease, ttl) in enumerate(puts, LAST + 1))
+    assert rewrite(snapshot, tmp_path / "new", revisions).guessed_ttls == {1: 1000, 2: UNKNOWN_TTL}
+    assert rewrite(snapshot, tmp_path / "old", until=30).guessed_ttls == {}
+
+
+@given(st.data())
+def test_damage_never_gets_a_new_hash(snapshot, data):
+    content = bytearray(snapshot.read_bytes())
+    at = data.draw(st.integers(0, len(content) - 1))
+    if data.draw(st.booleans()):
+        content[at] ^= data.draw(st.integers(1, 255))
+    else:
+        del content[at - at % data.draw(st.sampled_from((1, 4096))) :]
+    damaged, path = snapshot.with_name("damaged"), snapshot.with_name("new")
+    damaged.write_bytes(content)
+    with pytest.raises(NotReadable):
+        rewrite(damaged, path)
+    with pytest.raises(NotReadable):
+        rewrite(snapshot, path, users_from=damaged)
+    assert not path.exists()
+
+
+@given(
+    st.lists(
+        st.tuples(
+            st.integers(0, 99),
+            st.integers(0, 63) | st.integers(0, 1000),
+            st.binary(min_size=1, max_size=2),
+        ),
+        min_size=1,
+        max_size=4,
+    )
+)
+def test_damage_below_a_valid_hash_raises_no_other_error(snapshot, changes):
+    """etcd also hashes a database that was damaged on a member's disk."""
+    content = bytearray(snapshot.read_bytes()[:-32])
+    for page, offset, wrong in changes:
+        at = (page * 4096 + offset) % len(content)
+        content[at : at + len(wrong)] = wrong
+    damaged, path = snapshot.with_name("damaged"), snapshot.with_name("new")
+    damaged.write_bytes(content + hashlib.sha256(content).digest())
+    for how in ({}, {"until": 30}, {"room": 1}):
+        with suppress(NotReadable):
+            rewrite(damaged, path, **how)
+    with suppress(NotReadable), Database(damaged) as database:
+        list(database.newest(b""))
+
+
+_GROWTH = """
+import sys
+from pathlib import Path
+from etcdmesos.adapters.etcd_files.rewrite import rewrite
+from tests.adapters.etcd_files.test_rewrite import LAST, put
+
+def peak():
+    return int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
+
+snapshot, first, second = map(Path, sys.argv[1:])
+before = peak()
+rewrite(snapshot, first, (put(n, b"%1000d" % n, 1000, n) for n in range(LAST + 1, 20_000)))
+rewrite(first, second, until=19_000, room=1)
+print((peak() - before) * 1024)
+"""
+
+
+def test_memory_is_a_fraction_of_the_size(snapshot, tmp_path):
+    command = [sys.executable, "-c", _GROWTH, snapshot, tmp_path / "first", tmp_path / "second"]
+    root = Path(__file__).parents[3]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, cwd=root)
+    assert done.returncode == 0, done.stderr
+    assert int(done.stdout) < (tmp_path / "second").stat().st_size / 2

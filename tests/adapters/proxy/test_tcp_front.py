@@ -1,0 +1,308 @@
+"""The tcp front with real sockets: slow readers, limits, waiting and TLS."""
+
+import queue
+import random
+import socket
+import ssl
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+
+import pytest
+from hyperframe.frame import DataFrame, SettingsFrame
+
+from etcdmesos.adapters.certificates.authority import Authority, new_authority
+from etcdmesos.adapters.certificates.client_files import ClientFiles
+from etcdmesos.adapters.certificates.identity import Identity
+from etcdmesos.adapters.proxy.framing import GOAWAY
+from etcdmesos.adapters.proxy.tcp_front import TcpFront
+from etcdmesos.certificates.contents import DAY, client_contents, with_server_hosts
+from etcdmesos.proxy.model import RoutesSet, SetRoutes
+from etcdmesos.proxy.routing import Endpoint, Routes
+from tests.adapters.etcd.peers import peer
+from tests.support.free_ports import free_port
+from tests.support.waiting import LIMIT, until
+
+MEBIBYTE = random.Random(1).randbytes(2**20)
+HTTP2, HTTP1 = b"PRI * HTTP/2.0\r\n", b"POST /v3/kv/put HTTP/1.1\r\n"
+PUT = HTTP1 + b"Content-Length: 2\r\n\r\n{}"
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+SETTINGS = SettingsFrame().serialize()
+
+
+class Network(ExitStack):
+    """One front, its clients, and servers whose connections the test operates."""
+
+    def __init__(self, folder):
+        super().__init__()
+        self.folder = folder
+        self.address = ("127.0.0.1", free_port())
+        self._events, self._accepted = queue.Queue(), queue.Queue()
+        ca = new_authority(time.time() - DAY, time.time() + DAY)
+        (folder / "ca.crt").write_bytes(ca.certificate)
+        (folder / "ca.key").write_bytes(ca.key)
+        self._ca = Authority.read(str(folder / "ca.crt"), str(folder / "ca.key"))
+
+    def identity(self, name):
+        issued = self._ca.issue(with_server_hosts(client_contents(name, time.time(), DAY), [name]))
+        trusted = self._ca.certificates
+        return Identity(authorities=trusted, certificate=issued.certificate, key=issued.key)
+
+    def start(self, *, tls=False, max_connections=100, wait_seconds=LIMIT):
+        own = self.identity("proxy")
+        (self.folder / "own.crt").write_bytes(own.certificate)
+        (self.folder / "own.key").write_bytes(own.key)
+        files = (str(self.folder / name) for name in ("ca.crt", "own.crt", "own.key"))
+        self.front = TcpFront(
+            self._events.put,
+            listen=self.address,
+            identity=ClientFiles(*files, "member").identity if tls else None,
+            max_connections=max_connections,
+            wait_seconds=wait_seconds,
+        )
+        self.callback(self.front.close)
+
+    def member(self, *, tls=False, name="member"):
+        context = self.identity(name).serving()
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(self.folder / "ca.crt")
+        context.set_alpn_protocols(["h2", "http/1.1"])
+
+        def accept(connection):
+            own = context.wrap_socket(connection, server_side=True) if tls else connection.dup()
+            own.settimeout(LIMIT)
+            self._accepted.put(self.enter_context(own))
+
+        url = self.enter_context(peer(accept))
+        return Endpoint(member_id=url, url=url.replace("http", "https") if tls else url)
+
+    def route(self, *accept, keep=(), drain=()):
+        routes = Routes(accept=accept, keep=frozenset((*accept, *keep)), drain=frozenset(drain))
+        self.front.submit(SetRoutes(routes=routes))
+        assert self._events.get(timeout=LIMIT) == RoutesSet(routes=routes)
+
+    def client(self, request=HTTP1):
+        connection = self.enter_context(socket.create_connection(self.address, LIMIT))
+        connection.sendall(request)
+        return connection
+
+    def server(self, request=HTTP1):
+        connection = self._accepted.get(timeout=LIMIT)
+        assert receive(connection, len(request)) == request
+        return connection
+
+    def connect(self, request=HTTP1):
+        return self.client(request), self.server(request)
+
+
+@pytest.fixture
+def network(tmp_path, caplog):
+    with Network(tmp_path) as created:
+        yield created
+    assert [r.getMessage() for r in caplog.get_records("call") if r.name == "asyncio"] == []
+
+
+def receive(connection, count):
+    with connection.makefile("rb") as stream:
+        return stream.read(count)
+
+
+def is_closed(connection):
+    with suppress(ConnectionError):
+        return connection.recv(1) == b""
+    return True
+
+
+def works(receiver, sender, data=b"event"):
+    sender.sendall(data)
+    return receive(receiver, len(data)) == data
+
+
+def owner(server):
+    return server.getpeercert()["subjectAltName"][0][1]
+
+
+@pytest.mark.parametrize("tls", [False, True])
+@pytest.mark.parametrize("slow", ["client", "member"])
+def test_a_slow_reader_stops_the_sender_and_loses_nothing(network, tls, slow):
+    network.start(tls=tls)
+    network.route(network.member(tls=tls))
+    reader, sender = network.connect()[:: 1 if slow == "client" else -1]
+    sender.settimeout(0.5)
+    sent = 0
+    with suppress(TimeoutError):
+        while sent < 200:
+            sender.sendall(MEBIBYTE)
+            sent += 1
+    assert sent < 100, "the front buffers far more than the kernel does"
+    assert works(*network.connect())
+    sender.close()
+    assert receive(reader, -1).startswith(MEBIBYTE * sent)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, tls):
+    network.start(tls=tls)
+    network.route(network.member(tls=tls))
+
+    def respond(server, response):
+        with server:
+            server.sendall(response)
+
+    for size in range(3_000_000, 9_000_000, 200_003):
+        (client, server), response = network.connect(), (MEBIBYTE * 9)[:size]
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(respond, server, response)
+            received = bytearray()
+            while block := client.recv(32768):
+                received += block
+                time.sleep(0.0002)  # a slow reader
+        assert len(received) == size
+        assert received.startswith(response)
+
+
+def test_clients_are_spread_and_only_those_of_a_dropped_member_are_closed(network):
+    network.start()
+    members = [network.member() for _ in range(3)]
+    network.route(*members)
+    pairs = [network.connect() for _ in members]
+    by_url = {f"http://127.0.0.1:{pair[1].getsockname()[1]}": pair for pair in pairs}
+    network.route(members[0], keep=[members[1]])
+    assert all(map(is_closed, by_url[members[2].url]))
+    assert works(*by_url[members[0].url])
+    assert works(*by_url[members[1].url])
+
+
+def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
+    network.start(tls=True)
+    good = network.member(tls=True)
+    down = Endpoint(member_id="1", url=f"https://127.0.0.1:{free_port()}")
+    network.route(down, network.member(tls=True, name="other"), good)
+    for _ in range(3):
+        assert good.url.endswith(f":{network.connect()[1].getsockname()[1]}")
+
+
+def test_a_client_waits_for_a_member_but_an_abandoned_request_is_never_sent(network):
+    network.start()
+    member = network.member()
+    network.client().close()
+    network.route(member)
+    assert is_closed(network.server(b""))
+    network.route()
+    patient = network.client()
+    network.route(member)
+    assert works(patient, network.server())
+
+
+def test_the_wait_is_bounded(network, caplog):
+    network.start(wait_seconds=0.5)
+    assert is_closed(network.client())
+    assert "waited 0.5 s for a member" in caplog.text
+
+
+def test_connections_beyond_the_limit_are_refused_until_one_closes(network, caplog):
+    network.start(max_connections=2)
+    network.route(network.member())
+    first, second = network.connect(), network.connect()
+    assert is_closed(network.client(b""))
+    assert is_closed(network.client(b""))
+    assert caplog.text.count("-max-connections") == 1
+    assert works(*first)
+    second[0].close()
+    network.route(Endpoint(member_id="1", url=network.enter_context(peer(lambda c: c.send(b"x")))))
+    until(lambda: not is_closed(network.client(b"")), "a connection is accepted")
+
+
+def test_each_client_gets_its_own_application_protocol(network):
+    network.start(tls=True)
+    network.route(network.member(tls=True))
+    hesitant = network.client(HTTP2[:1])
+    assert network.connect(HTTP1)[1].selected_alpn_protocol() != "h2"
+    hesitant.sendall(HTTP2[1:])
+    assert network.server(HTTP2).selected_alpn_protocol() == "h2"
+
+
+def test_a_renewed_certificate_is_used_once_both_files_are_replaced(network):
+    network.start(tls=True)
+    network.route(network.member(tls=True))
+    earlier, renewed = network.connect(), network.identity("renewed")
+    (network.folder / "own.crt").write_bytes(renewed.certificate)
+    assert owner(network.connect()[1]) == "proxy"
+    (network.folder / "own.key").write_bytes(renewed.key)
+    assert owner(network.connect()[1]) == "renewed"
+    assert works(*earlier)
+
+
+@pytest.mark.parametrize("proxy_has_certificate", [False, True])
+def test_the_tls_of_a_client_passes_through(network, proxy_has_certificate):
+    network.start(tls=proxy_has_certificate)
+    network.route(network.member(tls=True))
+    context = network.identity("application").context
+    with context.wrap_socket(network.client(b""), server_hostname="member") as client:
+        client.sendall(HTTP1)
+        assert owner(network.server()) == "application"
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_drain_moves_http1_clients_between_requests_and_keeps_them_connected(network, tls):
+    network.start(tls=tls)
+    old, new = network.member(tls=tls), network.member(tls=tls)
+    network.route(old)
+    idle, pipelining = network.connect(PUT), network.connect(PUT * 2)
+    assert works(*idle, OK)
+    network.route(new, keep=[old], drain=[old])
+    for part in (OK, OK[:-1], OK[-1:]):
+        assert works(*pipelining, part)
+    assert is_closed(idle[1])
+    assert is_closed(pipelining[1])
+    network.route(new)
+    for client, _ in (idle, pipelining):
+        client.sendall(PUT)
+        assert works(client, network.server(PUT), OK)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_drain_sends_goaway_and_streams_continue_until_the_member_fails(network, tls):
+    network.start(tls=tls)
+    old, new = network.member(tls=tls), network.member(tls=tls)
+    network.route(old)
+    client, server = network.connect(HTTP2)
+    assert works(client, server, SETTINGS)
+    network.route(new, keep=[old], drain=[old])
+    assert receive(client, len(GOAWAY)) == GOAWAY
+    assert works(client, server)
+    assert works(server, client)
+    network.route(new, drain=[old])
+    assert is_closed(client)
+
+
+def test_a_drain_loses_nothing_that_a_slow_client_has_yet_to_read(network):
+    network.start()
+    old = network.member()
+    network.route(old)
+    client, server = network.connect(HTTP2)
+    frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()
+    server.settimeout(0.5)
+    sent = 0
+    with suppress(TimeoutError):
+        while True:
+            server.sendall(frame)
+            sent += 1
+    network.route(network.member(), keep=[old], drain=[old])
+    server.close()
+    before, after = receive(client, -1).split(GOAWAY)
+    assert len(before) % len(frame) == 0
+    assert (before + after).startswith(frame * sent)
+
+
+def test_a_client_with_its_own_tls_stays_on_a_member_that_is_defragmented(network):
+    network.start()
+    old = network.member(tls=True)
+    network.route(old)
+    context = network.identity("application").context
+    with context.wrap_socket(network.client(b""), server_hostname="member") as client:
+        client.sendall(PUT)
+        server = network.server(PUT)
+        network.route(network.member(tls=True), drain=[old])
+        assert works(client, server, OK)

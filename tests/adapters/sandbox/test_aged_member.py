@@ -1,0 +1,87 @@
+"""The longest way through a reseed fits on the disk of a member with a full log and database."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import closing
+
+import grpc
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.etcd import etcdrpc as rpc
+from etcdmesos.adapters.sandbox import wal
+from etcdmesos.adapters.sandbox.files import sha256_of, size_of
+from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.cluster.state.commands import PublishChanges
+from etcdmesos.config import member_disk
+from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, MEBIBYTE, PROGRAMS_BYTES
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import Room, SaveSnapshot, WriteExtended
+from etcdmesos.protocol.orders import Tool
+from etcdmesos.statemachine.step import Event
+from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.restore.test_changes import ID, scheduler, segment, stored
+from tests.adapters.sandbox.test_container_disk import ENFORCED
+from tests.adapters.sandbox.test_container_disk import agent as agent
+from tests.adapters.sandbox.test_reseed_work import COPY, DATA, restore_of
+from tests.executor.reseeds import extend
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, wait_until_idle
+from tests.support.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
+VERSION = VERSIONS[-1]
+
+
+def age(member, database):
+    """Fill the database, and then the log with requests that change nothing."""
+    with grpc.insecure_channel(member.client_url.removeprefix("http://")) as channel:
+        call = rpc.KVStub(channel).Txn
+        put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"x" * 100_000))
+        while member.status().db_size < database:
+            call(rpc.TxnRequest(success=[put]), PATIENCE)
+        while len(wal.files_of(member.folder / "data")) < DEFAULT_KEPT_LOG_FILES:
+            call(rpc.TxnRequest(failure=[put]), PATIENCE)
+
+
+def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
+    agent.flags = ENFORCED
+    quota, posted = member_disk.quota(1024, 0, None), Posted()
+    room = Room(limit=quota.disk.size)
+    tool = tmp_path / "etcdutl"
+    shutil.copy(binary(VERSION, tool.name), tool)
+    (tmp_path / "other-programs").write_bytes(bytes(PROGRAMS_BYTES - tool.stat().st_size))
+    with (
+        etcd_cluster(VERSION, 1, tmp_path, "--backend-batch-limit=10") as cluster,
+        closing(Reseed(posted, sandbox=tmp_path, binary=str(binary(VERSION)))) as work,
+    ):
+        [member] = cluster.members
+        age(member, quota.size - 4 * MEBIBYTE)
+
+        def run(command, result, *spare):
+            work.submit(evolve(command, room=evolve(room, spare=tuple(s.path for s in spare))))
+            while isinstance(event := posted.next(Event), ev.KeptRemoved):
+                pass
+            assert isinstance(event, result), event
+            assert size_of(tmp_path) < room.limit
+            return event
+
+        url = member.client_url
+        wait_until_idle(url)
+        saving = SaveSnapshot(generation=2, client_url=url, path="reseed/2/s", data_directory=DATA)
+        live = run(saving, ev.SnapshotSaved).snapshot
+        member.kill()
+        copy = run(COPY, ev.SnapshotSaved).snapshot
+        after, last = copy.revision, copy.revision + 3
+        with scheduler(stored(tmp_path / "target"), segment(after, last)) as here:
+            log = here.asks(PublishChanges(cluster_id=ID, after=after, last=last, seconds=LIMIT))
+            order = extend(revision=last, url=log.url)
+            order = evolve(order, cluster_id=ID, largest=int(0.8 * quota.size))
+            writing = WriteExtended(order=order, snapshot=copy, path="reseed/2/e", quota=quota.size)
+            extended = run(writing, ev.SnapshotExtended, live)
+        restore = restore_of(extended, Tool(name=tool.name, url="", sha256=sha256_of(tool)), member)
+        run(restore, ev.SeedRestored, live, copy)
+        member.start(f"m0={member.peer_url}")
+        until(member.leader, "the seed serves")
+        assert member.status().revision == last
+        assert size_of(tmp_path) < room.limit

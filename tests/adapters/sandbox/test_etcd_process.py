@@ -1,0 +1,358 @@
+"""etcd's process and probes, with real etcds: what is in the way, how it ends, what peers say."""
+
+from __future__ import annotations
+
+import os
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.processes.child_process import CannotStart, environment, shorten, tail
+from etcdmesos.adapters.sandbox.etcd_process import (
+    EtcdProcess,
+    MemberProbe,
+    etcd_version,
+    prepare,
+)
+from etcdmesos.adapters.sandbox.files import is_full
+from etcdmesos.adapters.sandbox.record import FILE, SandboxRecord
+from etcdmesos.errors import RecordUnreadable, StoreUnavailable
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd
+from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.model import ExecutorRecord, Held
+from etcdmesos.executor.plans import member_arguments
+from etcdmesos.statemachine.step import Event
+from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.sandbox.test_own_data import serves
+from tests.executor.test_daemon import gone
+from tests.executor.world import SPEC
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.small_disk import fill, small_disk
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.real
+
+PREPARE = Prepare(data_directory="data/etcd-1", host="127.0.0.1", ports=(), room_bytes=1)
+
+
+@pytest.fixture
+def posted() -> Posted:
+    return Posted()
+
+
+@pytest.fixture
+def process(posted: Posted, tmp_path: Path) -> Iterator[EtcdProcess]:
+    process = EtcdProcess(posted, sandbox=tmp_path, binary=str(binary(VERSIONS[-1])))
+    yield process
+    process.close()
+
+
+def script(folder: Path, text: str) -> str:
+    path = folder / "program"
+    path.write_text("#!/bin/sh\n" + text)
+    path.chmod(0o755)
+    return str(path)
+
+
+# Preparing
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_nothing_in_the_way(posted: Posted, tmp_path: Path, version: str) -> None:
+    """The data directory is made, for nobody else to read, and the version told."""
+    process = EtcdProcess(posted, sandbox=tmp_path, binary=str(binary(version)))
+    process.submit(evolve(PREPARE, ports=(free_port(), free_port())))
+    assert posted.next(ev.EtcdPrepared).version == version
+    assert (tmp_path / "data/etcd-1").stat().st_mode & 0o777 == 0o700
+    process.close()
+
+
+def test_what_is_no_etcd_fails_the_preparation(posted: Posted, tmp_path: Path) -> None:
+    """Although it was asked for its version before there was a task."""
+    process = EtcdProcess(posted, sandbox=tmp_path, binary=script(tmp_path, "echo hello"))
+    process.submit(PREPARE)
+    failed = posted.next(ev.CommandFailed)
+    assert failed.command == PREPARE
+    assert "program is not etcd" in failed.reason
+    process.close()
+
+
+def test_a_directory_with_something_in_it_is_refused(tmp_path: Path) -> None:
+    """A new member never starts on old data."""
+    (tmp_path / "data/etcd-1/member").mkdir(parents=True)
+    with pytest.raises(CannotStart, match="data/etcd-1 is not empty"):
+        prepare(PREPARE, tmp_path)
+
+
+def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
+    """Also one whose listener lets others bind."""
+    with socket.socket() as other:
+        other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        other.bind(("127.0.0.1", 0))
+        other.listen()
+        port = other.getsockname()[1]
+        with pytest.raises(CannotStart, match=f"127.0.0.1:{port}: Address already in use"):
+            prepare(evolve(PREPARE, ports=(port,)), tmp_path)
+
+
+def test_a_member_behind_a_nat_listens_where_its_agent_does(
+    posted: Posted, process: EtcdProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Agents with --advertise_ip are offered by an address that their machine does not have."""
+    monkeypatch.setenv("LIBPROCESS_IP", "127.0.0.5")
+    spec = evolve(
+        SPEC,
+        host="192.0.2.1",
+        peer_port=free_port(),
+        client_port=free_port(),
+        initial_cluster="",
+        options=(f"--listen-metrics-urls=http://192.0.2.1:{free_port()}",),
+    )
+    spec = evolve(spec, initial_cluster=f"{spec.name}={spec.peer_url}")
+    ports = (spec.peer_port, spec.client_port)
+    process.submit(evolve(PREPARE, host=spec.host, ports=ports))
+    spec = evolve(spec, listens_on=posted.next(ev.EtcdPrepared).listens_on)
+    process.submit(StartEtcd(run=1, arguments=member_arguments(spec, PREPARE.data_directory)))
+    posted.next(ev.EtcdStarted)
+    assert spec.client_url == f"http://127.0.0.5:{spec.client_port}"
+    gateway = Gateway(spec.client_url, PATIENCE)
+    until(lambda: serves(gateway), "etcd serves")
+    assert gateway.list_members().members[0].client_urls == (spec.advertised_url,)
+
+
+def test_a_container_without_the_agents_address_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It has a network of its own."""
+    monkeypatch.setenv("LIBPROCESS_IP", "198.51.100.1")
+    with pytest.raises(CannotStart, match=r"198\.51\.100\.1"):
+        prepare(evolve(PREPARE, host="192.0.2.1", ports=(1,)), tmp_path)
+
+
+def test_a_disk_without_room_for_the_quota_is_refused(tmp_path: Path) -> None:
+    """Or it would be full before etcd says NOSPACE."""
+    with pytest.raises(CannotStart, match="MiB free, but the quota is"):
+        prepare(evolve(PREPARE, room_bytes=1 << 60), tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (None, "there is no etcd"),
+        ("echo hello", "is not etcd"),
+        ("echo etcd Version: 3.3.25", "3.3.25 is too old"),
+        ("exit 1", "is not etcd"),
+    ],
+)
+def test_a_binary_that_is_none_is_refused(tmp_path: Path, text: str | None, reason: str) -> None:
+    """In words for whoever gave the scheduler its -etcd-bin."""
+    path = script(tmp_path, text) if text is not None else str(tmp_path / "missing")
+    with pytest.raises(CannotStart, match=reason):
+        etcd_version(path)
+
+
+def test_a_binary_that_is_not_executable_is_refused(tmp_path: Path) -> None:
+    """Where the fetcher was not told to make it so."""
+    path = tmp_path / "etcd"
+    path.write_bytes(b"\x7fELF")
+    path.chmod(0o644)
+    with pytest.raises(CannotStart, match="not executable"):
+        etcd_version(str(path))
+
+
+def test_etcd_reads_no_options_from_the_environment() -> None:
+    """ETCD_NAME and the like would contradict the arguments; etcd then refuses to start."""
+    given = {"PATH": "/bin", "ETCD_NAME": "x", "ETCD_MESOS_LOG_DIR": "y", "No_Proxy": "z"}
+    assert environment(given) == {"PATH": "/bin"}
+
+
+# Running
+
+
+def test_a_process_from_start_to_reaping(process: EtcdProcess, posted: Posted) -> None:
+    """Started, signalled, reaped: an event for each, and a signal to a reaped one fails."""
+    port = free_port()
+    process.submit(
+        StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
+    )
+    pid = posted.next(ev.EtcdStarted).pid
+    process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
+    exited = posted.exit_after_signal()
+    assert exited.wait_status == -signal.SIGKILL
+    assert gone(pid)
+    process.submit(SignalEtcd(run=1, signal=signal.SIGTERM))
+    assert posted.next(ev.CommandFailed).reason == "etcd has already exited"
+
+
+def test_an_end_is_never_missed(posted: Posted, tmp_path: Path) -> None:
+    """Ctrl-C reaches the whole process group, and is passed on to a child that is ending by it."""
+    process = EtcdProcess(posted, sandbox=tmp_path, binary="/bin/sleep")
+    passed_on = 100
+    for run in range(1, 31):
+        process.submit(StartEtcd(run=run, arguments=("1000",)))
+        os.kill(posted.next(ev.EtcdStarted).pid, signal.SIGTERM)
+        for _ in range(passed_on):
+            process.submit(SignalEtcd(run=run, signal=signal.SIGTERM))
+        # Each signal was sent or came too late; the end is told among that.
+        told = [type(posted.next(Event)) for _ in range(passed_on + 1)]
+        assert told.count(ev.EtcdExited) == 1
+    process.close()
+
+
+def test_a_start_that_fails_says_why(posted: Posted, tmp_path: Path) -> None:
+    """Nothing runs then."""
+    process = EtcdProcess(posted, sandbox=tmp_path, binary="./missing")
+    process.submit(StartEtcd(run=1, arguments=()))
+    assert posted.next(ev.CommandFailed).reason == "No such file or directory"
+    process.close()
+
+
+def test_the_tail_is_of_this_run_only(posted: Posted, tmp_path: Path) -> None:
+    """What an earlier run said about being removed does not count for the next."""
+    path = script(tmp_path, 'echo "run $1"; exit "$1"')
+    process = EtcdProcess(posted, sandbox=tmp_path, binary=path)
+    for run in (1, 2):
+        process.submit(StartEtcd(run=run, arguments=(str(run),)))
+        posted.next(ev.EtcdStarted)
+        exited = posted.next(ev.EtcdExited)
+        assert (exited.wait_status, exited.log_tail) == (run, f"run {run}\n")
+    assert (tmp_path / "etcd.log").read_text() == "run 1\nrun 2\n"
+    process.close()
+
+
+def test_closing_kills_and_reaps(process: EtcdProcess, posted: Posted) -> None:
+    """Whatever made the executor close in a hurry."""
+    port = free_port()
+    process.submit(
+        StartEtcd(run=1, arguments=("--data-dir=d", f"--listen-peer-urls=http://127.0.0.1:{port}"))
+    )
+    pid = posted.next(ev.EtcdStarted).pid
+    process.close()
+    assert gone(pid)
+
+
+def test_the_child_dies_with_a_process_that_is_killed(tmp_path: Path) -> None:
+    """PR_SET_PDEATHSIG, set by a thread that does not end before the process."""
+    code = f"""
+        import sys, time
+        from pathlib import Path
+        from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
+        from etcdmesos.executor.commands import StartEtcd
+        post = lambda event: print(getattr(event, "pid", event), flush=True)
+        process = EtcdProcess(post, sandbox=Path({str(tmp_path)!r}), binary="/bin/sleep")
+        process.submit(StartEtcd(run=1, arguments=("1000",)))
+        time.sleep(1000)
+    """
+    with subprocess.Popen(
+        [sys.executable, "-c", textwrap.dedent(code)], stdout=subprocess.PIPE
+    ) as executor:
+        assert executor.stdout is not None
+        pid = int(executor.stdout.readline())
+        os.kill(pid, 0)
+        executor.kill()
+    until(lambda: gone(pid), "the child is gone")
+
+
+def test_a_long_log_is_set_aside(tmp_path: Path) -> None:
+    """Its writer goes on in the same file; what was there is in .1."""
+    path = tmp_path / "etcd.log"
+    with open(path, "ab", buffering=0) as writer:
+        writer.write(b"a" * 100)
+        shorten(path, 99)
+        writer.write(b"b")
+    assert path.read_bytes() == b"b"
+    assert (tmp_path / "etcd.log.1").read_bytes() == b"a" * 100
+    assert tail(path, 100) == "b"
+
+
+def test_a_log_that_fills_the_disk_is_shortened_all_the_same(tmp_path: Path) -> None:
+    """There is no room for a copy then, and what there was is not used up for a part of it."""
+    path = tmp_path / "etcd.log"
+    path.write_bytes(b"a" * 2_000_000 + b"the end")
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (1_500_000, before[1]))
+    try:
+        shorten(path, 99)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+    assert path.read_bytes() == b""
+    kept = (tmp_path / "etcd.log.1").read_bytes()
+    assert len(kept) < 100_000
+    assert kept.endswith(b"the end")
+
+
+# Probing
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_only_the_removed_member_logs_its_removal(
+    version: str, posted: Posted, tmp_path: Path
+) -> None:
+    """The member that remains does not log the words by which an executor detects a removal."""
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        alone = cluster.members[0]
+        learner = cluster.add_learner()
+        probe = MemberProbe(posted)
+        probe.submit(ProbeMember(run=1, client_url=alone.client_url))
+        health = posted.next(ev.MemberProbed).health
+        assert health.serving_voter
+        member_id = learner.member_id()
+        assert learner.process is not None
+        Gateway(alone.client_url, PATIENCE).remove_member(member_id)
+        learner.process.wait(60)
+        assert REMOVED in learner.log()
+        assert REMOVED not in alone.log()
+        nobody = f"http://127.0.0.1:{free_port()}"
+        probe.submit(ProbeMember(run=1, client_url=nobody))
+        assert "refused" in posted.next(ev.CommandFailed).reason
+        probe.close()
+
+
+# The record
+
+
+def test_the_record_is_kept(tmp_path: Path) -> None:
+    """What was saved is loaded, and nothing before that."""
+    store = SandboxRecord(tmp_path)
+    assert store.load() is None
+    store.save(ExecutorRecord(epoch=3, task_id="t"))
+    assert SandboxRecord(tmp_path).load() == ExecutorRecord(epoch=3, task_id="t")
+
+
+def test_the_record_is_saved_on_a_full_disk(tmp_path: Path) -> None:
+    """Whether it grows or shrinks, it stays readable."""
+    with small_disk(tmp_path / "disk", mebibytes=1) as disk:
+        store = SandboxRecord(disk)
+        store.save(ExecutorRecord(epoch=3))
+        fill(disk / "filler")
+        for held in (Held(epoch=4, generation=2), None):
+            store.save(ExecutorRecord(epoch=4, held=held))
+            assert store.load() == ExecutorRecord(epoch=4, held=held)
+
+
+def test_a_disk_with_little_space_is_full(tmp_path: Path) -> None:
+    """etcd allocates each file of its log, 64 MB, in advance."""
+    with small_disk(tmp_path / "disk", mebibytes=65) as disk:
+        assert not is_full(disk)
+        (disk / "filler").write_bytes(bytes(2 << 20))
+        assert is_full(disk)
+
+
+def test_a_damaged_record_is_not_an_empty_one(tmp_path: Path) -> None:
+    """And a folder that cannot be written to is said to be one."""
+    (tmp_path / FILE).write_text("{")
+    with pytest.raises(RecordUnreadable):
+        SandboxRecord(tmp_path).load()
+    with pytest.raises(StoreUnavailable, match="No such file"):
+        SandboxRecord(tmp_path / "missing").save(ExecutorRecord())

@@ -1,0 +1,121 @@
+"""The snapshot of a copy has the entries above the stored commit index, with real etcds."""
+
+from __future__ import annotations
+
+import base64
+import threading
+from contextlib import closing, suppress
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd_files.database import Database, entry_in
+from etcdmesos.adapters.sandbox import wal
+from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.etcd import buckets
+from etcdmesos.executor.events import SnapshotSaved
+from tests.adapters.etcd.peers import post
+from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.sandbox.test_reseed_work import COPY, contents, put
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
+
+OPTIONS = ("--strict-reconfig-check=false", "--election-timeout=2000")
+CHANGES = {
+    "removes itself": lambda gateway, ids: gateway.remove_member(ids[0]),
+    "removes another": lambda gateway, ids: gateway.remove_member(ids[1]),
+    "adds a learner": lambda gateway, _: gateway.add_learner([f"http://127.0.0.1:{free_port()}"]),
+}
+
+
+def keys_of_copy(member):
+    """Kills the member.  Its data must stay as it is."""
+    member.kill()
+    before, posted = contents(member.folder / "data"), Posted()
+    with closing(Reseed(posted, sandbox=member.folder, binary=str(binary(member.version)))) as work:
+        work.submit(evolve(COPY, data_directory="data", name=member.name))
+        saved = posted.next(SnapshotSaved).snapshot
+    assert contents(member.folder / "data") == before
+    with Database(member.folder / saved.path) as database:
+        assert database.facts.revision == saved.revision
+        return [entry_in(value).key.decode() for _, value in database.reader.entries(buckets.KEYS)]
+
+
+def isolated_leader(cluster):
+    """The leader and the others, which were killed.  It appends entries for two more seconds."""
+    leader = cluster.leading()
+    others = [member for member in cluster.members if member is not leader]
+    ids = [member.member_id() for member in (leader, *others)]
+    put(leader.client_url, "committed")
+    for member in others:
+        member.kill()
+    return leader, others, ids
+
+
+def append(leader, request):
+    """Make a request that reaches the log, but is not committed."""
+    data = leader.folder / "data"
+    before = wal.read_log_end(data).last_index
+
+    def send():
+        with suppress(GatewayError):  # when the leader is killed
+            request(Gateway(leader.client_url, PATIENCE))
+
+    threading.Thread(target=send).start()
+    until(lambda: wal.read_log_end(data).last_index > before, "the entry is in the log")
+
+
+def writing(key):
+    request = {"key": base64.b64encode(key.encode()).decode(), "value": "eHh4" * 1000}
+    return lambda gateway: gateway.call("/v3/kv/put", request)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_membership_change_and_a_torn_record_in_the_tail(version, change, tmp_path):
+    with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:
+        leader, _, ids = isolated_leader(cluster)
+        append(leader, lambda gateway: CHANGES[change](gateway, ids))
+        append(leader, writing("tail"))
+        append(leader, writing("torn"))
+        leader.kill()
+        [log] = wal.files_of(leader.folder / "data")
+        with log.open("r+b") as file:
+            file.seek(file.read(65536).index(b"torn") // 512 * 512 + 1024)
+            file.write(bytes(512))
+        assert keys_of_copy(leader) == ["committed", "tail"]
+
+
+def test_overwritten_entries_are_not_applied(version, tmp_path):
+    with etcd_cluster(version, 3, tmp_path, *OPTIONS) as cluster:
+        leader, others, _ = isolated_leader(cluster)
+        append(leader, writing("overwritten"))
+        leader.kill()
+        for member in others:
+            member.start(f"{member.name}={member.peer_url}")
+        until(others[0].leader, "the others have a leader")
+        leader.start(f"{leader.name}={leader.peer_url}")
+        until(leader.leader, "the former leader follows")
+        put(leader.client_url, "new")
+        status = leader.status()
+        for member in cluster.members:
+            member.kill()
+        end = wal.read_log_end(leader.folder / "data")
+        assert (end.last_term, end.last_index) == (status.term, status.commit_index)
+        assert keys_of_copy(leader) == ["committed", "new"]
+
+
+def test_a_log_of_several_files_on_a_voter_and_a_learner(version, tmp_path):
+    with etcd_cluster(version, 1, tmp_path, "--snapshot-count=50") as cluster:
+        [voter] = cluster.members
+        learner = cluster.add_learner()
+        for _ in range(65):
+            post(voter.client_url, "/v3/kv/put", {"key": "aw==", "value": "eHh4" * 350_000})
+        until(lambda: learner.status().revision == 66, "the learner has caught up")
+        learner.kill()
+        for member in (voter, learner):
+            assert len(wal.files_of(member.folder / "data")) == 2
+            assert keys_of_copy(member) == ["k"] * 65

@@ -1,0 +1,221 @@
+"""What an executor takes for its member's certificate, and what it refuses."""
+
+from __future__ import annotations
+
+import os
+import queue
+import ssl
+import time
+
+import pytest
+
+from etcdmesos.adapters.certificates.authority import (
+    Authority,
+    CertificatePort,
+    new_authority,
+    signed_by_itself,
+)
+from etcdmesos.adapters.certificates.identity import check
+from etcdmesos.adapters.sandbox.member_identity import MemberIdentity, NoIdentity
+from etcdmesos.certificates.contents import DAY, member_contents, members_name
+from etcdmesos.cluster.state.commands import SignCertificate
+from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
+from etcdmesos.executor.events import CommandDone, CommandFailed, KeyMade
+from tests.support.authorities import Ca
+
+HOUR = 3600.0
+WITHIN = 60.0
+
+
+def authority(folder, name):
+    made = new_authority(time.time() - DAY, time.time() + DAY)
+    (folder / f"{name}.crt").write_bytes(made.certificate)
+    (folder / f"{name}.key").write_bytes(made.key)
+    return Authority.read(f"{folder}/{name}.crt", f"{folder}/{name}.key")
+
+
+class Member:
+    """An executor's port, and the scheduler that signs for it."""
+
+    def __init__(self, folder):
+        self.said = queue.Queue()
+        self.folder = folder
+        self.port = MemberIdentity(self.said.put, sandbox=folder / "sandbox")
+        self.port.submit(MakeKey())
+        made = self.said.get(timeout=WITHIN)
+        assert isinstance(made, KeyMade)
+        self.public_key = made.public_key
+
+    def install(self, by, *, clock=0.0, lifetime=HOUR, key=""):
+        """By a scheduler whose clock is so many seconds ahead."""
+        contents = member_contents(
+            framework="f", member="m", hosts=["h"], now=time.time() + clock, lifetime=lifetime
+        )
+        return self.take(by.sign((key or self.public_key).encode(), contents).decode(), by)
+
+    def expiry(self):
+        self.port.submit(ReadExpiry())
+        return self.said.get(timeout=WITHIN).expiry
+
+    def take(self, certificate, by):
+        """One that was signed."""
+        order = InstallCertificate(
+            certificate=certificate,
+            certificate_file="tls/member.crt",
+            authorities=by.certificates.decode(),
+            authorities_file="tls/ca.crt",
+            server_name=members_name("f"),
+        )
+        self.port.submit(order)
+        return self.said.get(timeout=WITHIN)
+
+
+@pytest.fixture
+def member(tmp_path):
+    (tmp_path / "sandbox").mkdir()
+    member = Member(tmp_path)
+    yield member
+    member.port.close()
+
+
+def test_a_python_that_was_built_with_an_old_c_library_will_do(tmp_path, monkeypatch) -> None:
+    """As those of uv and conda."""
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    (tmp_path / "sandbox").mkdir()
+    member = Member(tmp_path)
+    try:
+        assert isinstance(member.install(authority(tmp_path, "a")), CommandDone)
+        assert member.port.tls_identity().context.get_ca_certs()
+    finally:
+        member.port.close()
+
+
+@pytest.mark.parametrize("clock", [-HOUR, 0.0, HOUR])
+def test_clocks_may_be_an_hour_apart(member, clock) -> None:
+    """A certificate is good from before it was signed, and for longer than that."""
+    said = member.install(authority(member.folder, "a"), clock=clock, lifetime=2 * HOUR)
+    assert isinstance(said, CommandDone)
+
+
+def test_a_scheduler_whose_clock_was_set_signs_for_the_present(member) -> None:
+    """It looked at its clock when it started, which may have been wrong by hours then."""
+    by, signed = authority(member.folder, "a"), queue.Queue()
+    port = CertificatePort(signed.put, by)
+    contents = member_contents(
+        framework="f", member="m", hosts=["h"], now=time.time() + 10 * HOUR, lifetime=HOUR
+    )
+    port.submit(SignCertificate(task_id="t", public_key=member.public_key, contents=contents))
+    answer = signed.get(timeout=WITHIN)
+    port.close()
+    assert isinstance(member.take(answer.certificate, by), CommandDone)
+    assert answer.until == pytest.approx(contents.until)  # by the clock of who asked
+
+
+def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_path) -> None:
+    """Members would refuse the first one for hours, or for ever."""
+    by, now = authority(tmp_path, "a"), time.time()
+    clock = iter([now + 10 * HOUR, now])
+    tls_identity = signed_by_itself(by, "scheduler", members_name("f"), HOUR, lambda: next(clock))
+    first = tls_identity()
+    with pytest.raises(ssl.SSLError, match="not yet valid"):
+        check(first, by.certificates)
+    check(tls_identity(), by.certificates)
+
+
+def test_a_certificate_of_another_authority_changes_nothing(member) -> None:
+    """etcd goes on with the one that its peers trust."""
+    assert isinstance(member.install(authority(member.folder, "a")), CommandDone)
+    file = member.folder / "sandbox" / "tls" / "member.crt"
+    before = file.read_bytes()
+    refused = member.install(authority(member.folder, "b"))
+    assert isinstance(refused, CommandFailed)
+    assert "not trusted" in refused.reason
+    assert file.read_bytes() == before
+
+
+def test_whom_a_member_trusts_stays_until_its_task_ends(member) -> None:
+    """As etcd does not look again: what came later is not known to it."""
+    old, new = authority(member.folder, "a"), authority(member.folder, "b")
+    assert isinstance(member.install(old), CommandDone)
+    (member.folder / "both.crt").write_bytes(old.certificates + new.certificates)
+    for key, taken in (("a", CommandDone), ("b", CommandFailed)):
+        both = Authority.read(f"{member.folder}/both.crt", f"{member.folder}/{key}.key")
+        assert isinstance(member.install(both), taken)
+        assert member.port.tls_identity().authorities == old.certificates
+
+
+def test_one_that_trusts_two_authorities_takes_certificates_of_both(member) -> None:
+    """So it can go over from one to the other."""
+    certificates = [authority(member.folder, name).certificates for name in ("a", "b")]
+    (member.folder / "both.crt").write_bytes(b"".join(certificates))
+    for key in ("a", "b"):
+        both = Authority.read(f"{member.folder}/both.crt", f"{member.folder}/{key}.key")
+        assert isinstance(member.install(both), CommandDone)
+
+
+def test_an_expired_certificate_is_refused(member) -> None:
+    """In words that say so."""
+    refused = member.install(authority(member.folder, "a"), lifetime=-HOUR)
+    assert isinstance(refused, CommandFailed)
+    assert "expired" in refused.reason
+    with pytest.raises(NoIdentity):
+        member.port.tls_identity()
+
+
+def test_a_certificate_for_another_key_is_refused(member) -> None:
+    """etcd could not use it."""
+    other = Member(member.folder)
+    refused = member.install(authority(member.folder, "a"), key=other.public_key)
+    other.port.close()
+    assert isinstance(refused, CommandFailed)
+    assert "key" in refused.reason
+
+
+SOON, LATE = (int(time.time() + days * DAY) for days in (2, 900))
+
+
+def test_a_renewed_ca_does_not_extend_the_one_that_etcd_loaded(member) -> None:
+    """Only the member's own certificate lasts longer."""
+    ca = Ca("root")
+    old, renewed = (ca.install(member.folder, ca.certificate(until)) for until in (SOON, LATE))
+    member.install(old)
+    member.install(renewed, lifetime=30 * DAY)
+    expiry = member.expiry()
+    assert expiry.own_until > expiry.usable_until == expiry.chain_until == SOON
+    assert expiry.authorities == old.names != renewed.names
+
+
+@pytest.mark.parametrize(
+    ("of_root", "of_intermediate"), [(SOON, LATE), (LATE, SOON)], ids=["root", "intermediate"]
+)
+def test_the_whole_chain_counts(member, of_root, of_intermediate) -> None:
+    """Clients may depend on either certificate, but etcd needs only one of them."""
+    root = Ca("root")
+    ca = Ca("intermediate", root)
+    signer = ca.install(member.folder, ca.certificate(of_intermediate), root.certificate(of_root))
+    member.install(signer)
+    assert signer.chain_until == member.expiry().chain_until == SOON
+    assert member.expiry().trusted_until == LATE
+
+
+def test_superseded_and_unrelated_ca_certificates_do_not_count(member) -> None:
+    """Another CA may even have the same name."""
+    root = Ca("root")
+    ca = Ca("intermediate", root)
+    unused = [other.certificate(SOON) for other in (root, ca, Ca("other"))]
+    unused.append(Ca("root").certificate(LATE + 2 * DAY))
+    signer = ca.install(member.folder, *unused, ca.certificate(LATE + DAY), root.certificate(LATE))
+    member.install(signer)
+    assert signer.chain_until == member.expiry().chain_until == LATE
+
+
+def test_an_expired_intermediate_is_replaced_without_a_restart(member) -> None:
+    """The loaded root verifies the renewed one, for etcd and for the executor's own requests."""
+    root = Ca("root")
+    ca, top = Ca("intermediate", root), root.certificate(LATE)
+    loaded = root.install(member.folder, ca.certificate(time.time() - DAY), top)
+    member.install(loaded)
+    renewed = ca.install(member.folder, ca.certificate(LATE), top)
+    assert isinstance(member.install(renewed), CommandDone)
+    identity = member.port.tls_identity()
+    check(identity, identity.authorities)

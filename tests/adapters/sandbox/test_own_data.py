@@ -1,0 +1,341 @@
+"""A member's data goes from the sandbox of a task that ended into that of the next one."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.processes.child_process import CannotStart
+from etcdmesos.adapters.sandbox import own_data
+from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
+from etcdmesos.adapters.sandbox.files import copy
+from etcdmesos.adapters.sandbox.lock import hold
+from etcdmesos.adapters.sandbox.own_data import DataOutOfSight, NoSuchData
+from etcdmesos.cluster.state.record import Purpose, RecordedTask
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
+from etcdmesos.executor.plans import member_arguments
+from etcdmesos.protocol.member_spec import MemberSpec
+from etcdmesos.protocol.sandbox import MOVED_FILE
+from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.sandbox.test_log_end import state, write_log
+from tests.executor.world import SPEC
+from tests.support.free_ports import free_port
+from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcdctl
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.real
+
+NAME = "etcd-1"
+DATA = f"data/{NAME}"
+
+
+class Task:
+    """One task's etcd, in a sandbox of its own."""
+
+    def __init__(self, version: str, sandbox: Path, spec: MemberSpec) -> None:
+        sandbox.mkdir()
+        self.sandbox = sandbox
+        self.spec = spec
+        self.posted = Posted()
+        self.process = EtcdProcess(self.posted, sandbox=sandbox, binary=str(binary(version)))
+
+    def prepare(self, own: OwnData | None = None) -> None:
+        ports = (self.spec.peer_port, self.spec.client_port)
+        self.process.submit(
+            Prepare(data_directory=DATA, host="127.0.0.1", ports=ports, room_bytes=1, own_data=own)
+        )
+
+    def run(self, own: OwnData | None = None) -> str:
+        """Start it; its member id once it serves."""
+        self.prepare(own)
+        self.posted.next(ev.EtcdPrepared)
+        self.process.submit(StartEtcd(run=1, arguments=member_arguments(self.spec, DATA)))
+        self.posted.next(ev.EtcdStarted)
+        gateway = Gateway(self.spec.client_url, PATIENCE)
+        until(lambda: serves(gateway), "etcd serves")
+        return gateway.status().member_id
+
+    def kill(self) -> None:
+        self.process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
+        self.posted.exit_after_signal()
+
+
+def serves(gateway: Gateway) -> bool:
+    try:
+        return gateway.status().serving_voter
+    except Exception:
+        return False
+
+
+Tasks = Callable[..., Task]
+
+
+@pytest.fixture
+def task_of(tmp_path: Path, spec: MemberSpec) -> Iterator[Tasks]:
+    """Makes tasks whose processes end with the test."""
+    made: list[Task] = []
+
+    def make(name: str, version: str = VERSIONS[-1], of: MemberSpec = spec) -> Task:
+        made.append(Task(version, tmp_path / name, of))
+        return made[-1]
+
+    yield make
+    for one in made:
+        one.process.close()
+
+
+@pytest.fixture
+def spec() -> MemberSpec:
+    peer, client = free_port(), free_port()
+    alone = f"{NAME}=http://127.0.0.1:{peer}"
+    return evolve(SPEC, host="127.0.0.1", peer_port=peer, client_port=client, initial_cluster=alone)
+
+
+@pytest.fixture
+def elsewhere() -> Iterator[Path]:
+    """A folder on another file system than the sandboxes."""
+    if not Path("/dev/shm").is_dir():
+        pytest.skip("there is no second file system")
+    folder = Path(tempfile.mkdtemp(dir="/dev/shm"))
+    yield folder
+    shutil.rmtree(folder)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_what_was_written_is_there_after_a_kill(
+    task_of: Tasks, spec: MemberSpec, version: str
+) -> None:
+    """The member is the same, and nothing is left where its data was but a note."""
+    first = task_of("first", version)
+    member_id = first.run()
+    etcdctl(version, spec.client_url, "put", "key", "value")
+    first.kill()
+    second = task_of("second", version)
+    own = OwnData(sandbox=str(first.sandbox), member_id=member_id)
+    assert second.run(own) == member_id
+    assert etcdctl(version, spec.client_url, "get", "key", "--print-value-only") == "value\n"
+    assert not (first.sandbox / DATA).exists()
+    assert (first.sandbox / MOVED_FILE).read_text() == f"{second.sandbox}\n"
+    second.kill()
+    # Whoever heard nothing of the second task finds the data all the same.
+    third = task_of("third", version)
+    assert third.run(own) == member_id
+
+
+def test_between_file_systems_it_is_copied(
+    task_of: Tasks, elsewhere: Path, spec: MemberSpec
+) -> None:
+    """And the original goes, or a later task might go on from it."""
+    version = VERSIONS[-1]
+    first = task_of("first", version)
+    member_id = first.run()
+    etcdctl(version, spec.client_url, "put", "key", "value")
+    first.kill()
+    second = task_of(str(elsewhere / "second"))
+    second.run(OwnData(sandbox=str(first.sandbox), member_id=member_id))
+    assert etcdctl(version, spec.client_url, "get", "key", "--print-value-only") == "value\n"
+    assert not any((first.sandbox / "data").iterdir())
+
+
+def test_data_that_an_etcd_has_open_stays(
+    tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Two etcds of one member would each forget what the other one promised."""
+    monkeypatch.setattr(own_data, "LET_GO_WITHIN", 0.1)
+    task = task_of("first")
+    member_id = task.run()
+    (tmp_path / "second").mkdir()
+    own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
+    command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
+    with pytest.raises(CannotStart, match="an etcd is still using"):
+        prepare(command, tmp_path / "second")
+    assert (task.sandbox / DATA / "member").is_dir()
+
+
+@pytest.mark.parametrize("version", ["with a lock", "of before"])
+def test_data_of_an_executor_that_lives_stays(
+    tmp_path: Path, task_of: Tasks, monkeypatch: pytest.MonkeyPatch, version: str
+) -> None:
+    """Its etcd has just crashed, and will be started again."""
+    monkeypatch.setattr(own_data, "LET_GO_WITHIN", 0.1)
+    task = task_of("first")
+    member_id = task.run()
+    task.kill()
+    (tmp_path / "second").mkdir()
+    own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
+    command = Prepare(data_directory=DATA, host="127.0.0.1", ports=(), room_bytes=1, own_data=own)
+    if version == "with a lock":
+        lives: IO[bytes] | subprocess.Popen[bytes] = hold(task.sandbox)
+    else:
+        lives = subprocess.Popen(["sleep", "1000"], cwd=task.sandbox)
+    with pytest.raises(CannotStart, match="an executor is still using"):
+        prepare(command, tmp_path / "second")
+    if isinstance(lives, subprocess.Popen):
+        lives.kill()
+        lives.wait()
+    else:
+        lives.close()
+    prepare(command, tmp_path / "second")
+    assert (tmp_path / "second" / DATA / "member").is_dir()
+
+
+def test_another_members_data_is_none(tmp_path: Path, task_of: Tasks) -> None:
+    """Whatever lies at the path: the log says whose it is."""
+    task = task_of("first")
+    member_id = task.run()
+    task.kill()
+    for own in (
+        OwnData(sandbox=str(task.sandbox), member_id="00000000000000a1"),
+        OwnData(sandbox=str(tmp_path / "collected"), member_id=member_id),
+    ):
+        with pytest.raises(NoSuchData, match=f"{own.sandbox} has no data for {NAME}"):
+            own_data.find(own, tmp_path, NAME)
+    assert own_data.find(OwnData(sandbox=str(task.sandbox), member_id=""), tmp_path, NAME)
+
+
+def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: MemberSpec) -> None:
+    """A power cut in the middle of a reseed leaves another cluster's data in the place."""
+    version = VERSIONS[-1]
+    first = task_of("first", version)
+    member_id = first.run()
+    first.kill()
+    aside = first.sandbox / "aside" / f"{NAME}-2"
+    aside.parent.mkdir()
+    (first.sandbox / DATA).rename(aside)
+    seed = task_of("seed", version, evolve(spec, token="another"))
+    seed.run()
+    seed.kill()
+    (seed.sandbox / DATA).rename(first.sandbox / DATA)
+    own = OwnData(sandbox=str(first.sandbox), member_id=member_id)
+    assert own_data.find(own, seed.sandbox, NAME) == aside
+    # Without a member id: the seed's data if it is complete, or else what was set aside last.
+    unknown = evolve(own, member_id="")
+    assert own_data.find(unknown, seed.sandbox, NAME) == first.sandbox / DATA
+    for generation in (1, 10):
+        shutil.copytree(aside, aside.with_name(f"{NAME}-{generation}"))
+    shutil.rmtree(first.sandbox / DATA / "member/wal")
+    assert own_data.find(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
+
+
+def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(
+    tmp_path: Path, task_of: Tasks, spec: MemberSpec
+) -> None:
+    """The sandbox of the task before may be gone by then: the volume has both."""
+    volume, version = tmp_path / "volume", VERSIONS[-1]
+    volume.mkdir()
+
+    @contextmanager
+    def run(name: str, of: MemberSpec = spec, own: OwnData | None = None) -> Iterator[str]:
+        """Its member id, while it has the volume."""
+        task = task_of(name, version, of)
+        (task.sandbox / "volume").symlink_to(volume)
+        with own_data.move_in(task.sandbox, task.sandbox / "volume"):
+            yield task.run(own)
+            task.kill()
+
+    with run("first") as member_id:
+        pass
+    (volume / DATA).rename(volume / "aside" / f"{NAME}-2")
+    with run("seed", evolve(spec, token="another")) as another:
+        assert another != member_id
+    own = OwnData(sandbox=str(tmp_path / "collected"), member_id=member_id)
+    with run("after", own=own) as found:
+        assert found == member_id
+    assert [path.name for path in (volume / "aside").iterdir()] == ["failed-2"]
+
+
+def test_the_last_run_of_a_task_that_said_nothing_is_found(
+    tmp_path: Path, task_of: Tasks, spec: MemberSpec
+) -> None:
+    """Mesos keeps all sandboxes of an agent in one tree, and a link to the last run of each."""
+    runs = "slaves/S1/frameworks/fw/executors/{}/runs"
+    for name in ("etcd-1-1", "etcd-1-2"):
+        (tmp_path / runs.format(name)).mkdir(parents=True)
+    first = task_of(f"{runs.format('etcd-1-1')}/a")
+    (first.sandbox.parent / "latest").symlink_to(first.sandbox)
+    member_id = first.run()
+    first.kill()
+    second = task_of(f"{runs.format('etcd-1-2')}/b")
+    below = RecordedTask(
+        id="etcd-1-1", purpose=Purpose.SERVER, agent_id="S1", executor_id="etcd-1-1"
+    ).sandbox("fw")
+    assert second.run(OwnData(sandbox=below, member_id="")) == member_id
+
+
+def test_missing_data_is_told(tmp_path: Path, task_of: Tasks) -> None:
+    """So that nobody tries again."""
+    task = task_of("first")
+    task.prepare(OwnData(sandbox=str(tmp_path / "collected"), member_id=""))
+    assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
+
+
+def test_data_whose_log_is_damaged_is_not_called_gone(tmp_path: Path, task_of: Tasks) -> None:
+    """As after a power cut.  etcd can't go on from it, but people may save its database."""
+    task = task_of("first")
+    member_id = task.run()
+    task.kill()
+    for file in (task.sandbox / DATA / "member/wal").glob("*.wal"):
+        os.truncate(file, 0)
+    own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
+    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
+        own_data.find(own, tmp_path, NAME)
+    own = evolve(own, sandbox=str(tmp_path / "collected"))  # and on a volume
+    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
+        own_data.find(own, task.sandbox, NAME)
+
+
+def test_a_container_with_an_image_sees_no_other_sandbox(tmp_path: Path) -> None:
+    """What it cannot see may be there: the member's data is not called gone."""
+    own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
+    with pytest.raises(DataOutOfSight, match="applies a default image"):
+        own_data.find(own, tmp_path, NAME)
+    (tmp_path / "slaves").mkdir()  # an agent may create a missing mount as an empty directory
+    with pytest.raises(DataOutOfSight, match="-container-image"):
+        own_data.find(own, tmp_path, NAME)
+    with pytest.raises(NoSuchData):
+        own_data.find(own, Path(own.sandbox).with_name("ours"), NAME)
+
+
+def test_an_empty_volume_has_no_data_in_an_image_either(tmp_path: Path) -> None:
+    own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
+    (tmp_path / "volume").mkdir()
+    with own_data.move_in(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):
+        own_data.find(own, tmp_path, NAME)
+
+
+def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Path) -> None:
+    """As to a larger disk.  Paths that were noted before are those of the former one."""
+    runs = "slaves/S1/frameworks/fw/executors/{}/runs/c"
+    before, now = tmp_path / "before", tmp_path / "now"
+    first, second, ours = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
+    own = OwnData(sandbox=str(before / runs.format("e-1")), member_id="")
+    ours.mkdir(parents=True)
+    with pytest.raises(DataOutOfSight, match=f"not under .*, {now}: move"):
+        own_data.find(own, ours, NAME)
+    first.mkdir(parents=True)
+    (first / MOVED_FILE).write_text(f"{before / runs.format('e-2')}\n")
+    write_log(second / DATA, [state(1, 0)])
+    assert own_data.find(own, ours, NAME) == second / DATA
+
+
+def test_a_python_that_was_built_with_an_old_c_library_copies_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As those of uv and conda."""
+    monkeypatch.delattr(os, "copy_file_range", raising=False)
+    (tmp_path / "old").mkdir()
+    (tmp_path / "old/db").write_bytes(b"data")
+    copy(tmp_path / "old", tmp_path / "new", lambda: None)
+    assert (tmp_path / "new/db").read_bytes() == b"data"

@@ -1,0 +1,242 @@
+"""Executor calls that are odd, or wrong in one thing: the embedded agent answers as Mesos' does."""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import itertools
+import json
+import socket
+import threading
+from contextlib import ExitStack, closing, suppress
+from typing import Any
+
+from etcdmesos.mesos import json_text
+from tests.local_mesos.contract.changes import LEFT_OUT, Change, changed, named
+from tests.local_mesos.contract.side_by_side import Compare, Side
+from tests.local_mesos.embedded.scheduler import (
+    Scheduler,
+    custom_task,
+    executor_info,
+    get_json,
+    request,
+)
+from tests.support.waiting import until
+
+Json = dict[str, Any]
+
+JSON = {"Content-Type": "application/json", "Accept": "application/json"}
+
+
+def uuid(number: int, version: int = 4, length: int = 16, variant: int = 2) -> str:
+    raw = bytearray(number.to_bytes(16, "big"))
+    raw[6], raw[8] = version << 4, variant << 6
+    return base64.b64encode(bytes(raw * 2)[:length]).decode()
+
+
+UPDATES: list[Change] = [
+    *[("update.status.uuid", uuid(1000 + version, version)) for version in range(16)],
+    *[("update.status.uuid", uuid(2000 + length, length=length)) for length in (0, 1, 15, 17, 32)],
+    *[("update.status.uuid", uuid(3000 + variant, variant=variant)) for variant in (0, 1, 3)],
+    *[("update.status.uuid", value) for value in (LEFT_OUT, None, "AA-_", 1, {"value": "AAAA"})],
+    ("update.status.uuid", uuid(4000).rstrip("=")),
+    *[("executor_id", value) for value in (LEFT_OUT, "e", {}, {"value": "other"}, {"value": ""})],
+    *[("framework_id", value) for value in (LEFT_OUT, "f", {}, {"value": "other"}, {"value": ""})],
+    ("update.status.executor_id", LEFT_OUT),
+    ("update.status.executor_id", {"value": "other"}),
+    ("update.status.executor_id", {"value": ""}),
+    ("update.status.agent_id", {"value": "other"}),
+    *[("update.status.task_id", value) for value in (LEFT_OUT, "t", {"value": "unknown"})],
+    *[("update.status.state", value) for value in (LEFT_OUT, "TASK_NOPE", "task_running", 2)],
+    *[("update.status.state", f"TASK_{state}") for state in ("STAGING", "STARTING", "KILLING")],
+    *[("update.status.reason", value) for value in ("REASON_NOPE", "REASON_RECONCILIATION", 1)],
+    *[("update.status.source", value) for value in (LEFT_OUT, "SOURCE_AGENT", "SOURCE_NOPE")],
+    *[("update.status.timestamp", value) for value in (LEFT_OUT, "1.5", "abc", True, -1)],
+    *[("update.status.message", value) for value in (1, "", "ü", "x" * 100_000)],
+    *[("update.status.data", value) for value in ("%", "", "AAA", "AA==\r\n")],
+    *[("update.status.healthy", value) for value in ("true", 1, False)],
+    ("update.status.labels", [{"key": "a"}]),
+    ("update.status.labels", {"labels": {"key": "a"}}),
+    ("update.status.labels", {"labels": [{"value": "a"}]}),
+    ("update.status.container_status", {"executor_pid": "12"}),
+    ("update.status.unknown", 1),
+    *[("update", value) for value in (LEFT_OUT, {}, [])],
+    *[("type", value) for value in (LEFT_OUT, "update", 1)],
+    ("type", "HEARTBEAT"),
+    ("type", "MESSAGE"),
+    ("message", {}),
+]
+
+
+class Impostor:
+    """Speaks for an executor whose process says nothing, and has one task, `t`."""
+
+    def __init__(self, side: Side, scheduler: Scheduler) -> None:
+        self.ids: Json = {
+            "executor_id": {"value": "e"},
+            "framework_id": {"value": scheduler.framework_id},
+        }
+        self._agent = side.agent
+        self._scheduler = scheduler
+        self._streams = ExitStack()
+        self._updates = itertools.count(10_000)
+        self.events: list[Json] = []
+
+    def __enter__(self) -> Impostor:
+        offer = self._scheduler.offer()
+        self._scheduler.accept(offer, custom_task("t", offer, executor_info("e", "silent")))
+        until(self._process_runs, "the executor's process")
+        assert self.subscribe({})[0] == 200
+        # An agent dies of updates of tasks that it has not handed out.
+        self.hears("LAUNCH")
+        return self
+
+    def _process_runs(self) -> bool:
+        for framework in get_json(self._agent, "/state")["frameworks"]:
+            if framework["id"] == self._scheduler.framework_id and framework["executors"]:
+                sandbox = framework["executors"][0]["directory"]
+                found = get_json(self._agent, f"/files/browse?path={sandbox}")
+                return any(one["path"].endswith("/events.log") for one in found)
+        return False
+
+    def subscribe(self, body: Json) -> tuple[int, str]:
+        connection = self._streams.enter_context(
+            closing(http.client.HTTPConnection(self._agent, timeout=60))
+        )
+        call = json.dumps({**self.ids, "type": "SUBSCRIBE", "subscribe": body})
+        connection.request("POST", "/api/v1/executor", call, JSON)
+        stream = connection.sock
+        answer = self._streams.enter_context(connection.getresponse())
+        if answer.status != 200:
+            return answer.status, answer.read().decode()
+        reader = threading.Thread(target=self._read, args=(answer,))
+        reader.start()
+        self._streams.callback(reader.join)
+        self._streams.callback(stream.shutdown, socket.SHUT_RDWR)
+        self.hears("SUBSCRIBED")
+        return answer.status, ""
+
+    def _read(self, answer: http.client.HTTPResponse) -> None:
+        decoder = json_text.RecordIoDecoder()
+        with suppress(OSError, http.client.HTTPException):
+            while data := answer.read1(65536):
+                self.events += map(json.loads, decoder.feed(data))
+
+    def hears(self, kind: str) -> None:
+        """Wait for such an event."""
+        until(lambda: kind in [one["type"] for one in self.events], kind)
+
+    def settle(self) -> None:
+        """Wait until the agent has said all that there is to say."""
+        last = next(self._updates)
+        assert self.post(self.update(last))[0] == 202
+        until(lambda: uuid(last) in json.dumps(self.events[-1:]), "the last one is stored")
+        del self.events[-1]
+
+    def __exit__(self, *_: object) -> None:
+        self._scheduler.call("TEARDOWN")
+        self._streams.close()
+
+    def post(self, call: Any) -> tuple[int, bytes]:
+        body = json.dumps(call).encode()
+        status, _, answer = request(
+            self._agent, "POST", "/api/v1/executor", body, Content_Type="application/json"
+        )
+        return status, answer
+
+    def update(self, number: int, state: str = "TASK_RUNNING") -> Json:
+        """A right call."""
+        status = {
+            "task_id": {"value": "t"},
+            "state": state,
+            "source": "SOURCE_EXECUTOR",
+            "executor_id": {"value": "e"},
+            "uuid": uuid(number),
+            "timestamp": 1.5,
+        }
+        return {**self.ids, "type": "UPDATE", "update": {"status": status}}
+
+
+def test_updates(compare: Compare) -> None:
+    """The answer, what the scheduler is told, and whether the executor hears that it is stored."""
+
+    def talk(side: Side) -> Json:
+        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
+            sent = []
+            for number, change in enumerate([("unknown", 1), *UPDATES]):
+                call = changed(executor.update(number), change)
+                sent.append((named(change), call, executor.post(call)))
+            executor.settle()
+            assert executor.post(executor.update(999, "TASK_FINISHED"))[0] == 202
+            scheduler.update("t", "TASK_FINISHED")
+            told = {
+                one["update"]["status"].get("uuid"): one["update"]["status"]
+                for one in scheduler.events
+                if one["type"] == "UPDATE"
+            }
+            stored = [
+                one["acknowledged"]["uuid"] for one in executor.events if "acknowledged" in one
+            ]
+            result: Json = {"events": executor.events[:2]}
+            for name, call, answer in sent:
+                with_uuid = call.get("update") and call["update"].get("status", {}).get("uuid")
+                mark = with_uuid if isinstance(with_uuid, str) else None
+                status = told.get(mark, {})
+                status.get("container_status", {}).pop("executor_pid", None)
+                if "timestamp" in name:
+                    status.pop("timestamp", None)
+                result[name] = [answer, status, mark in stored]
+            return result
+
+    compare(talk)
+
+
+def test_what_schedulers_say(compare: Compare) -> None:
+    """KILL, MESSAGE and SHUTDOWN as the executor hears them."""
+
+    def talk(side: Side) -> Json:
+        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
+            agent_id = executor.events[0]["subscribed"]["agent_info"]["id"]
+            whom = {"executor_id": {"value": "e"}, "agent_id": agent_id}
+            scheduler.call("KILL", task_id={"value": "t"})
+            policy = {"grace_period": {"nanoseconds": 1500000000}}
+            scheduler.call("KILL", task_id={"value": "t"}, kill_policy=policy)
+            scheduler.call("MESSAGE", **whom, data="AP8=")
+            scheduler.call("SHUTDOWN", **whom)
+            executor.hears("SHUTDOWN")
+            return {"events": executor.events[2:]}
+
+    compare(talk)
+
+
+SUBSCRIPTIONS: dict[str, Json] = {
+    "nothing": {},
+    "null": {"unacknowledged_tasks": None, "unacknowledged_updates": None},
+    "a task without agent": {"unacknowledged_tasks": [{"name": "t", "task_id": {"value": "t"}}]},
+    "a status in place of an update": {"unacknowledged_updates": [{"state": "TASK_RUNNING"}]},
+}
+
+
+def test_subscribing_again(compare: Compare) -> None:
+    """The first stream ends.  What is named is stored, if it is not known yet."""
+
+    def talk(side: Side) -> Json:
+        with Scheduler(side.master) as scheduler, Impostor(side, scheduler) as executor:
+            executor.settle()  # An agent drops tasks that were neither spoken of nor named.
+            update = executor.update(1)["update"]
+            bodies = SUBSCRIPTIONS | {
+                "an update": {"unacknowledged_updates": update},
+                "the same twice": {"unacknowledged_updates": [update, update]},
+                "without uuid": {
+                    "unacknowledged_updates": [changed(update, ("status.uuid", LEFT_OUT))]
+                },
+            }
+            answers = {}
+            for name, body in bodies.items():
+                executor.events.clear()
+                answer = executor.subscribe(body)
+                executor.settle()
+                answers[name] = [answer, [one["type"] for one in executor.events]]
+            return answers
+
+    compare(talk)

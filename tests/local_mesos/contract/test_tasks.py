@@ -1,0 +1,172 @@
+"""Tasks that are odd, or wrong in one thing: the embedded Mesos takes those that Mesos takes."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from tests.local_mesos.contract.changes import LEFT_OUT, Change, changed, named
+from tests.local_mesos.contract.side_by_side import Compare, Side
+from tests.local_mesos.embedded.scheduler import (
+    CAPABILITIES,
+    Scheduler,
+    custom_task,
+    executor_info,
+    scalar,
+)
+
+Json = dict[str, Any]
+
+NEGATIVE = {"nanoseconds": -1}
+ALLOCATED = {"allocation_info": {"role": "other"}}
+
+TASKS: list[Change] = [
+    ("name", ""),
+    *[("task_id.value", value) for value in ("", "a/b", "a\\b", ".", "..", "a\nb", "a b", "ü")],
+    *[("task_id.value", "x" * length) for length in (255, 256)],
+    ("agent_id.value", "nobody"),
+    ("resources", LEFT_OUT),
+    ("resources", []),
+    ("resources", [scalar("cpus", 0)]),
+    ("resources.0.scalar.value", "0.01"),
+    ("resources.0.scalar.value", 0.01049),
+    ("resources.0.scalar.value", 99),
+    ("resources.1", scalar("cpus", 0.01)),
+    ("resources.0", scalar("zork", 1)),
+    ("resources.0", {**scalar("cpus", 0.01), "role": "*"}),
+    ("resources.0", {**scalar("cpus", 0.01), "role": "etcd"}),
+    ("resources.0", {**scalar("cpus", 0.01), **ALLOCATED}),
+    ("executor", LEFT_OUT),
+    ("command", {"value": "true"}),
+    ("kill_policy", {}),
+    ("kill_policy", {"grace_period": NEGATIVE}),
+    ("max_completion_time", NEGATIVE),
+    ("labels", {"labels": [{"key": "", "value": ""}, {"key": "a"}, {"key": "a"}]}),
+    ("discovery", {"visibility": "EXTERNAL", "ports": {"ports": [{"number": -1}]}}),
+    ("unknown", 1),
+    *[("executor.executor_id.value", value) for value in ("", "a/b", "..", "x" * 256)],
+    ("executor.framework_id", {"value": "nobody"}),
+    ("executor.command", LEFT_OUT),
+    ("executor.type", "DEFAULT"),
+    ("executor.shutdown_grace_period", NEGATIVE),
+    ("executor.shutdown_grace_period", {"nanoseconds": 2**63}),
+    ("executor.command.environment.variables.0.value", LEFT_OUT),
+    ("executor.command.environment.variables.0.type", "SECRET"),
+    # The same executor with other words: it is the first one's that counts.
+    ("executor.name", "another"),
+    ("executor.command.value", "true"),
+    ("executor.resources", []),
+    ("executor.shutdown_grace_period", {"nanoseconds": 10**9}),
+]
+
+
+def test_one_accept(compare: Compare) -> None:
+    """Each task is looked at for itself; those that are right run in the one executor."""
+
+    def talk(side: Side) -> Json:
+        with Scheduler(side.master) as scheduler:
+            offer = scheduler.offer()
+            tasks = []
+            for number, change in enumerate([("name", "right"), *TASKS]):
+                task = custom_task(f"t{number}", offer, executor_info("e"), "TASK_RUNNING")
+                task["resources"] = [scalar("cpus", 0.01), scalar("mem", 1)]
+                tasks.append((named(change), changed(task, change)))
+            scheduler.accept(offer, *(task for _, task in tasks))
+            return {name: outcome(scheduler, task) for name, task in tasks}
+
+    compare(talk)
+
+
+def outcome(scheduler: Scheduler, task: Json) -> Json:
+    """The first word of a task, without amounts, and without the rest of long messages."""
+    status = scheduler.update(task["task_id"]["value"])
+    first_line = status.get("message", "").split("\n")[0]
+    status["message"] = re.sub("Total resources .*", "Total resources", first_line)
+    return {
+        name: value
+        for name, value in status.items()
+        if name not in ("timestamp", "uuid", "container_status")
+    }
+
+
+BAD_RESOURCES: list[Json] = [
+    scalar("cpus", -1),
+    scalar("cpus", 0.0004),
+    scalar("", 1),
+    {"name": "cpus", "type": "SCALAR"},
+    {"name": "cpus", "type": "RANGES", "scalar": {"value": 1}},
+    {"name": "cpus", "type": "SET", "scalar": {"value": 1}},
+    {**scalar("cpus", 1), "ranges": {}},
+    *[
+        {"name": "ports", "type": "RANGES", "ranges": {"range": ranges}}
+        for ranges in (
+            [{"begin": 1005, "end": 1001}],
+            [{"begin": 1000, "end": 1005}, {"begin": 1003, "end": 1009}],
+        )
+    ],
+    {**scalar("cpus", -1), **ALLOCATED},
+]
+
+
+def test_resources_that_can_not_be(compare: Compare) -> None:
+    """They spoil whatever is launched with them."""
+
+    def talk(side: Side) -> Json:
+        answers = {}
+        with Scheduler(side.master) as scheduler:
+            for number, resource in enumerate(BAD_RESOURCES):
+                offer = scheduler.offer()
+                good = custom_task(f"good{number}", offer, executor_info("e"), "TASK_RUNNING")
+                bad = {**good, "task_id": {"value": f"bad{number}"}, "resources": [resource]}
+                scheduler.accept(offer, good, bad, refuse=0)
+                answers[str(resource)] = [outcome(scheduler, task) for task in (good, bad)]
+        return answers
+
+    compare(talk)
+
+
+OFFERS: dict[str, list[str]] = {
+    "none": [],
+    "unknown": ["nobody"],
+    "twice": ["mine", "mine"],
+    "mine and unknown": ["mine", "nobody"],
+    "unknown and mine": ["nobody", "mine"],
+}
+
+
+def test_offers_that_can_not_be_accepted(compare: Compare) -> None:
+    """What was to be launched on them is dropped, and they are free again."""
+
+    def talk(side: Side) -> Json:
+        answers = {}
+        with Scheduler(side.master) as scheduler:
+            for name, ids in OFFERS.items():
+                offer = scheduler.offer()
+                named = [{"id": offer["id"] if one == "mine" else {"value": one}} for one in ids]
+                task = custom_task(name, offer, executor_info("e"))
+                scheduler.accept(named, task, refuse=0)
+                answers[name] = outcome(scheduler, task)
+                scheduler.call("DECLINE", offer_ids=[offer["id"]], filters={"refuse_seconds": 0})
+        return answers
+
+    compare(talk)
+
+
+def test_tasks_that_nobody_knows(compare: Compare) -> None:
+    """By RECONCILE and by KILL, with an agent, with none and with an unknown one."""
+
+    def talk(side: Side) -> Json:
+        answers = {}
+        for capabilities in (CAPABILITIES, CAPABILITIES[:1]):
+            named = [{"type": name} for name in capabilities]
+            with Scheduler(side.master, capabilities=named) as scheduler:
+                agents = {"none": {}, "its": {"agent_id": scheduler.offer()["agent_id"]}}
+                agents["unknown"] = {"agent_id": {"value": "nobody"}}
+                for name, agent in agents.items():
+                    for call in ("RECONCILE", "KILL"):
+                        task: Json = {"task_id": {"value": f"{call} {name}"}, **agent}
+                        scheduler.call(call, **({"tasks": [task]} if call == "RECONCILE" else task))
+                        answers[f"{call} {name} {len(named)}"] = outcome(scheduler, task)
+        return answers
+
+    compare(talk)

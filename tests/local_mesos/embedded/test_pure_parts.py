@@ -1,0 +1,131 @@
+"""The rules of Mesos that stand alone: RecordIO, resources, update streams."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from etcdmesos.local_mesos.model import offers, resources, tasks, validation
+from etcdmesos.local_mesos.model.messages import StatusUpdate, Updates
+from etcdmesos.local_mesos.model.process import Daemon
+from etcdmesos.local_mesos.model.resources import Resources, duration
+from etcdmesos.mesos import json_text
+from etcdmesos.simulation.engine.clock import Clock
+
+Json = dict[str, Any]
+
+
+def test_recordio_survives_any_cut() -> None:
+    """However the bytes are cut, the same records come out, empty ones too."""
+    records = [b"", b"x", b"\n1\n", bytes(range(256)) * 20, b"12345"]
+    stream = b"".join(json_text.encode(record) for record in records)
+    chance = random.Random(7)
+    for _ in range(200):
+        decoder = json_text.RecordIoDecoder()
+        found: list[bytes] = []
+        position = 0
+        while position < len(stream):
+            step = chance.choice([1, 2, 3, 50, 4000])
+            found += decoder.feed(stream[position : position + step])
+            position += step
+        assert found == records
+
+
+def test_recordio_frames_as_mesos_does() -> None:
+    """`{"type":"HEARTBEAT"}` is 20 bytes and a newline is between."""
+    assert json_text.encode(b'{"type":"HEARTBEAT"}') == b'20\n{"type":"HEARTBEAT"}'
+
+
+@pytest.mark.parametrize(
+    "garbage", [b"\n", b"x\n", b"-1\n", b"1 \nx", b"9" * 21, b"1.5\nx", b"9" * 13 + b"\n"]
+)
+def test_recordio_refuses_a_bad_length(garbage: bytes) -> None:
+    """What is no length raises ValueError at once, also before its newline."""
+    with pytest.raises(ValueError, match="record"):
+        json_text.RecordIoDecoder().feed(garbage)
+
+
+def whole() -> Resources:
+    return Resources({"cpus": 1000, "mem": 1024000}, {"ports": ((31000, 31099),)})
+
+
+def test_resources_come_and_go_exactly() -> None:
+    """Adding and taking away thousands of times leaves what was there."""
+    rest = whole()
+    part = Resources({"cpus": 100, "mem": 32000}, {"ports": ((31005, 31006),)})
+    for _ in range(1000):
+        rest = rest - part
+        assert rest.scalar("cpus") == 0.9
+        assert not rest.contains(part)
+        rest = rest + part
+        assert rest == whole()
+
+
+def test_resources_print_as_mesos_does() -> None:
+    """As in TASK_ERROR, and as the short object of /state."""
+    assert resources.describe(whole(), "*") == (
+        "ports(allocated: *):[31000-31099]; cpus(allocated: *):1; mem(allocated: *):1024"
+    )
+    left = whole() - Resources({}, {"ports": ((31005, 31006),)})
+    assert resources.summary(left)["ports"] == "[31000-31004, 31007-31099]"
+
+
+def test_resources_with_a_reservation_are_others() -> None:
+    """cpus of a role are not cpus of everybody."""
+    reserved = [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.5}, "role": "r"}]
+    assert not whole().contains(resources.parse(reserved))
+    with pytest.raises(ValueError, match="SET"):
+        resources.parse([{"name": "zone", "type": "SET"}])
+
+
+def test_crumbs_are_not_offered() -> None:
+    """Neither disk nor ports alone are worth an offer."""
+    assert offers.allocatable(whole())
+    assert not offers.allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
+
+
+def status(uuid: str, state: str = "TASK_RUNNING") -> Json:
+    return tasks.status("t", state, uuid=uuid)
+
+
+def test_an_update_stream_sends_one_at_a_time() -> None:
+    """The second waits for the acknowledgement of the first, which is repeated ever less often; the
+    newest state is told with each."""
+    clock, sent = Clock(), []
+
+    def send(said: StatusUpdate) -> None:
+        sent.append((clock.now, said.status["uuid"], said.latest_state))
+
+    updates = Updates(Daemon(clock), send, {}, 10.0, 600.0)
+    updates.resume()
+    updates.add("f", status("a"))
+    updates.add("f", status("b", "TASK_FINISHED"))
+    clock.run_until(2000.0)
+    assert [when for when, _, _ in sent] == [0, 10, 30, 70, 150, 310, 630, 1230, 1830]
+    assert {(uuid, latest) for _, uuid, latest in sent[1:]} == {("a", "TASK_FINISHED")}
+    assert updates.acknowledge("f", "t", "b") is None
+    assert updates.acknowledge("f", "t", "a") == status("a")
+    assert sent[-1] == (2000.0, "b", "TASK_FINISHED")
+    assert updates.acknowledge("f", "t", "b")
+    clock.run_until(4000.0)
+    assert sent[-1][0] == 2000.0
+
+
+def test_aggregated_offers_belong_to_one_agent() -> None:
+    """Offers of two agents can't be accepted together; of one agent they can."""
+    offers = {"o1": "s1", "o2": "s1", "o3": "s2"}
+    assert validation.offers_error(["o1", "o2"], offers) is None
+    error = validation.offers_error(["o1", "o3"], offers)
+    assert error is not None
+    assert error.startswith("Aggregated offers must belong to one single agent")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(4, "4secs"), (900, "15mins"), (0.5, "500ms"), (2.5, "2.5secs"), (86400, "1days")],
+)
+def test_durations_print_as_mesos_does(seconds: float, text: str) -> None:
+    """The unit is the largest that fits without a rest."""
+    assert duration(seconds) == text

@@ -1,0 +1,37 @@
+"""In these scenarios, machines return with new addresses."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.simulation.faults.addresses import AddressesChanged
+from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import healthy, reach
+
+
+def written_to(size: int, cores: Cores | None = None, **options: Any) -> World:
+    """Return a cluster with some writes, and without a spare agent."""
+    world = healthy(cores, size, size, keeps_sandboxes=True, ping_timeout=5.0, **options)
+    world.run(10.0)
+    return world
+
+
+def readdress(world: World, count: int, *, new_ids: bool = False) -> None:
+    """Reboot the last `count` machines of `hosts` with new addresses."""
+    unchanged = len(hosts(world)) - count
+    world.inject(AddressesChanged(pick=2 * unchanged + new_ids, seconds=5.0))
+
+
+def the_newest_copies_are_readdressed(cores: Cores | None = None) -> World:
+    """The only member that keeps its address has missed some writes."""
+    world = written_to(3, cores, reseed_timeout=40.0)
+    behind, *others = hosts(world)
+    world.network.partition((behind,), tuple(others))
+    written = world.workload.acknowledged
+    reach(world, lambda: world.workload.acknowledged >= written + 3)
+    readdress(world, 2)
+    world.network.heal_all()
+    world.run(100.0)
+    return world

@@ -1,0 +1,271 @@
+"""Accidents that plain etcd would survive, and in which a careless scheduler loses data.
+
+Each takes the cores that are to get through it, and ends before faults do.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.protocol import orders
+from etcdmesos.simulation.faults.base import at_order
+from etcdmesos.simulation.faults.masters import MasterAway
+from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
+from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, RecordRolledBack
+from etcdmesos.simulation.faults.targets import BareMountPoint
+from etcdmesos.simulation.options import Cores, Options
+from etcdmesos.simulation.simulated.etcd.world import EtcdClient
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
+from etcdmesos.simulation.sweep.operations import lose_data
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.leftover_moments import the_power_returns
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+
+RESTORES = {"backup_interval": 1800.0, "restore_automatic": True}
+
+
+def _written_to(cores: Cores | None, agents: int, **options: Any) -> World:
+    world = healthy(cores, agents, cluster_size=3, reseed_timeout=40.0, ping_timeout=5.0, **options)
+    world.run(20.0)
+    return world
+
+
+def an_old_record_returns(cores: Cores | None = None) -> World:
+    """All members were replaced since ZooKeeper's backup."""
+    world = _written_to(cores, agents=4)
+    old = len(world.records.history) - 1
+    for name in sorted(by_name(world)):
+        world.operator.replace(0)
+        reach(
+            world, lambda gone=name: not durable(world).member(gone) and phase(world) == "healthy"
+        )
+    world.run(10.0)
+    world.inject(RecordRolledBack(pick=old, seconds=0.0))
+    world.run(60.0)
+    return world
+
+
+def the_master_is_away_while_a_seed_serves(cores: Cores | None = None) -> World:
+    """Clients write to the seed at the survivor's address."""
+    world = _written_to(cores, agents=4, static_clients=True)
+    outage = MasterAway(pick=0, seconds=MINUTES)
+    at_order(
+        world, orders.Seed, lambda _: world.clock.call_after(ORDER_ARRIVES, world.inject, outage)
+    )
+    lose_data(world, 2)
+    world.run(MINUTES + 100.0)
+    return world
+
+
+def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
+    """All data stays on the disks, and the backup is older."""
+    world = _written_to(cores, agents=3, keeps_sandboxes=True, **RESTORES)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    reach(world, lambda: phase(world) == "healthy")
+    world.run(20.0)
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    world.run(100.0)
+    return world
+
+
+def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
+    """Only the backups are left, and the scheduler starts with its usual flags."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    lose_data(world, 3)
+    reach(world, lambda: phase(world) == "lost")
+    world.run(20.0)
+    world.records.restore(None)
+    world.restart_schedulers()
+    world.run(400.0)
+    assert not durable(world).members
+    world.operator.rebuild_when_asked()
+    return world
+
+
+def a_successor_finds_all_members_dead(cores: Cores | None = None) -> World:
+    """The record is intact, and the operator restores a backup later."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0)
+    lose_data(world, 3)
+    world.run(60.0)
+    world.restart_schedulers()
+    world.run(60.0)
+    world.operator.restore_when_asked()
+    world.run(60.0)
+    return world
+
+
+def a_restored_site_is_lost(cores: Cores | None = None) -> World:
+    """The usual flags still have -restore-from."""
+    return the_site_is_lost(cores, restore_from=True)
+
+
+def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
+    """The only survivor is older than the backup, which is mounted within -reseed-timeout."""
+    world = healthy(cores, 3, cluster_size=3, reseed_timeout=300.0, backup_interval=1800.0)
+    world.run(20.0)
+    survivor, *others = sorted(world.executors.running, key=lambda e: bool(e.etcd.raft.leadership))
+    for other in others:
+        world.network.cut(survivor.container.host.name, other.container.host.name)
+    world.run(15.0)
+    world.operator.back_up()
+    world.run(15.0)
+    world.inject(BareMountPoint(pick=1, seconds=0.0))
+    for other in others:
+        other.container.host.disk.delete(other.etcd.options.data_directory)
+        other.kill()
+    world.network.heal_all()
+    world.run(MINUTES + 60.0)
+    assert durable(world).reseeds[-1].backup
+    return world
+
+
+def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
+    """The others are unreachable for longer than the reseed waits."""
+    world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
+    world.operator.look_after()
+    world.inject(SurvivorOlderThanBackup(pick=0, seconds=0.0))
+    world.run(200.0)
+    return world
+
+
+def empty_volumes_fill_the_agents(cores: Cores | None = None) -> World:
+    """Each agent has room for one volume, and all members lose their data."""
+    world = _written_to(cores, 3, volume_size=4096.0, one_volume_per_agent=True, **RESTORES)
+    lose_data(world, 3)
+    world.run(60.0)
+    return world
+
+
+def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
+    """The first scheduler, which was started with -adopt, is killed after its first save."""
+    world = World(Options(seed=1, elected=False, outsiders=3), cores)
+    world.start()
+    world.inject(FlagForgotten(pick=0, seconds=0.0))
+    world.run(20.0)
+    return world
+
+
+def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> World:
+    """The request accepts only the loss of what is unreachable."""
+    world = the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
+    assert durable(world).reseeds[-1].by_operator
+    return world
+
+
+def _right_after_a_write(world: World) -> None:
+    written = world.workload.acknowledged
+    reach(world, lambda: world.workload.acknowledged > written)
+
+
+def all_members_hang(cores: Cores | None = None) -> World:
+    """Their executors still answer."""
+    world = _written_to(cores, agents=3)
+    _right_after_a_write(world)
+    for process in world.etcd.processes:
+        process.pause()
+    world.run(200.0)
+    return world
+
+
+def the_last_write_is_above_the_commit_index(cores: Cores | None = None) -> World:
+    """The survivor is killed before it has stored that the write is committed."""
+    world = _written_to(cores, agents=4)
+    _right_after_a_write(world)
+    world.run(0.05)
+    world.executors.running[2].etcd.kill()
+    lose_data(world, 2)
+    world.run(100.0)
+    return world
+
+
+def _depose_the_leader(world: World) -> list[ExecutorHost]:
+    """Its log ends in many proposals.  The others, which are returned, give those revisions to a
+    few other writes."""
+    leader = next(process for process in world.etcd.processes if process.raft.leadership)
+    others = [one for one in world.executors.running if one.etcd is not leader]
+    for other in others:
+        world.network.cut(leader.host.name, other.container.host.name)
+    client = EtcdClient(world.network, leader.host.name, 5.0)
+    for number in range(50):
+        client.put(leader.options.client_url, f"proposal-{number}", lambda _: None)
+    world.run(10.0)
+    _right_after_a_write(world)
+    return others
+
+
+def a_deposed_leader_is_reseeded_and_the_others_return(cores: Cores | None = None) -> World:
+    """They have lower revisions than the seed, and yet writes that it lacks."""
+    world = _written_to(cores, agents=3, keeps_sandboxes=True, volume_size=4096.0)
+    hosts = [other.container.host.name for other in _depose_the_leader(world)]
+    for host in hosts:
+        world.mesos.power_off(host)
+    reach(world, lambda: bool(durable(world).reseeds))
+    for host in hosts:
+        world.mesos.power_on(host)
+    world.run(100.0)
+    assert any(0 < kept.base < kept.revision for kept in durable(world).leftovers)
+    return world
+
+
+def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> World:
+    """Only a backup has the writes that replaced its proposals."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    others = _depose_the_leader(world)
+    if not world.options.change_log_interval:
+        before = world.operator.restorable()
+        world.operator.back_up()
+        reach(world, lambda: world.operator.restorable() != before)
+    world.run(5.0)
+    for other in others:
+        other.container.host.disk.delete(other.etcd.options.data_directory)
+        other.kill()
+    world.network.heal_all()
+    world.run(100.0)
+    return world
+
+
+def the_change_log_contradicts_the_tail(cores: Cores | None = None) -> World:
+    """The same, but the change log has the other writes."""
+    return a_deposed_leader_survives(cores, change_log_interval=10.0)
+
+
+def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
+    """There is no backup target, and two days pass."""
+    world = the_power_returns(cores, volume_size=4096.0)
+    world.restart_schedulers(wall_clock=world.settings.wall_clock + 2 * 86400.0)
+    world.run(100.0)
+    return world
+
+
+def the_survivors_task_dies_twice(cores: Cores | None = None) -> World:
+    """By then the outage has lasted for longer than -reseed-timeout, and the backup is older."""
+    world = _written_to(cores, agents=4, keeps_sandboxes=True, auto_reseed=False, **RESTORES)
+    lose_data(world, 2)
+    for _ in range(2):
+        world.run(100.0)
+        world.executors.running[0].kill()
+    world.run(100.0)
+    return world
+
+
+ALL = (
+    the_operator_reseeds_beside_a_newer_backup,
+    all_members_hang,
+    the_last_write_is_above_the_commit_index,
+    a_deposed_leader_survives,
+    a_deposed_leader_is_reseeded_and_the_others_return,
+    the_change_log_contradicts_the_tail,
+    nobody_looks_at_the_lost_writes,
+    the_survivors_task_dies_twice,
+    a_successor_lacks_the_flag,
+    an_old_record_returns,
+    the_master_is_away_while_a_seed_serves,
+    the_power_fails_after_a_rebuild,
+    the_site_is_lost,
+    a_restored_site_is_lost,
+    a_successor_finds_all_members_dead,
+    the_scheduler_boots_without_its_target,
+    the_survivor_is_older_than_the_backup,
+    empty_volumes_fill_the_agents,
+)

@@ -1,0 +1,33 @@
+"""Worlds in which every etcd is down for a while, although no disk is lost.
+
+Each takes the cores that are to get through it, and ends before faults do.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.simulation.faults.disks import AllDisksFillUp, EtcdsCrashInTurn
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, phase, reach
+
+
+def etcds_crash_in_turn(cores: Cores | None = None, seconds: float = 20.0) -> World:
+    """Two members were replaced.  They crash while the third replays its log, and does not list
+    them yet."""
+    world = healthy(cores, agents=5, cluster_size=3)
+    for lost, new in (("etcd-1", "etcd-4"), ("etcd-2", "etcd-5")):
+        by_name(world)[lost].kill()
+        reach(world, lambda new=new: durable(world).member(new) is not None)
+        reach(world, lambda: phase(world) == "healthy")
+    world.inject(EtcdsCrashInTurn(seconds=seconds))
+    world.run(seconds + 30.0)
+    return world
+
+
+def all_disks_are_full(cores: Cores | None = None, seconds: float = 120.0) -> World:
+    """The agents keep the sandboxes of finished tasks until their disks fill up."""
+    world = healthy(cores, agents=3, cluster_size=3, keeps_sandboxes=True)
+    reach(world, lambda: world.workload.acknowledged >= 5)
+    world.inject(AllDisksFillUp(seconds=seconds))
+    world.run(seconds)
+    return world

@@ -1,0 +1,48 @@
+"""Two members with newer data return after the third has become a new cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+
+AHEAD = ("etcd-1", "etcd-2")
+
+
+def _left_behind(cores: Cores | None, *, partition: bool, **options: Any) -> World:
+    timeouts = {"reseed_timeout": 40.0, "ping_timeout": 5.0}
+    world = healthy(cores, 3, cluster_size=3, keeps_sandboxes=True, **timeouts, **options)
+    hosts = {name: one.container.host.name for name, one in by_name(world).items()}
+    ahead = [hosts.pop(name) for name in AHEAD]
+    (behind,) = hosts.values()
+    world.run(20.0)
+    world.operator.pause(25)  # or the member that is behind would be replaced
+    world.run(2.0)
+    world.mesos.power_off(behind)
+    world.run(20.0)
+    others = [party for party in world.network.parties if party not in ahead]
+    cuts = [(host, other) for host in ahead for other in others] if partition else []
+    for pair in cuts:
+        world.network.cut(*pair)
+    for host in () if partition else ahead:
+        world.mesos.power_off(host)
+    world.mesos.power_on(behind)
+    reach(world, lambda: bool(durable(world).reseeds))
+    for pair in cuts:
+        world.network.heal(*pair)
+    for host in () if partition else ahead:
+        world.mesos.power_on(host)
+    world.run(100.0)
+    return world
+
+
+def a_partition_heals(cores: Cores | None = None, **options: Any) -> World:
+    """Their tasks still run, and their etcds serve as a second cluster."""
+    return _left_behind(cores, partition=True, **options)
+
+
+def the_power_returns(cores: Cores | None = None, **options: Any) -> World:
+    """Their tasks have ended."""
+    return _left_behind(cores, partition=False, **options)

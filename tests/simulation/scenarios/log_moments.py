@@ -1,0 +1,106 @@
+"""Moments in the life of the change log that chance seldom brings about.
+
+Each takes the cores that are to get through it, and ends before faults do.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.backups.moment import Moment
+from etcdmesos.simulation.faults.change_log import HistoryCompacted, OperatorCloses
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.simulated.backups.storage import PARTY, UNIX_START
+from etcdmesos.simulation.sweep.operations import LOGGED, lose_all_but_one_that_lags, lose_data
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import healthy, phase, reach
+
+INTERVAL = LOGGED.change_log_interval
+
+
+def followed(cores: Cores | None = None, **options: Any) -> World:
+    """A cluster that has a backup, and some segments after it."""
+    logged = {"backup_interval": 1800.0, "change_log_interval": INTERVAL, "write_pause": 1.0}
+    logged |= {"restore_automatic": True, "reseed_timeout": 40.0, "ping_timeout": 5.0}
+    world = healthy(cores, **{"agents": 4, "cluster_size": 3} | logged | options)
+    world.run(30.0)
+    return world
+
+
+def the_leader_moves(cores: Cores | None = None) -> World:
+    """The watch goes on at another member."""
+    world = followed(cores)
+    world.operator.move_leader()
+    world.run(20.0)
+    return world
+
+
+def every_second_is_fetched(cores: Cores | None = None) -> World:
+    """The operator looks for the moment before a mistake."""
+    world = followed(cores)
+    for second in range(int(world.clock.now)):
+        world.operator.fetch(Moment(time=UNIX_START + second))
+    return world
+
+
+def all_data_is_lost(cores: Cores | None = None) -> World:
+    """The backup is older than most writes."""
+    world = followed(cores)
+    lose_data(world, 3)
+    world.run(60.0)
+    return world
+
+
+def the_survivor_lags(cores: Cores | None = None) -> World:
+    """Its last writes are nowhere but in the change log."""
+    world = followed(cores)
+    lose_all_but_one_that_lags(world)
+    world.run(100.0)
+    return world
+
+
+def backups_follow_each_other(cores: Cores | None = None) -> World:
+    """Segments are stored while each is taken."""
+    world = followed(cores)
+    for _ in range(3):
+        world.operator.back_up()
+        world.run(15.0)
+    return world
+
+
+def the_history_is_compacted_meanwhile(cores: Cores | None = None) -> World:
+    """The scheduler reaches no member for a while."""
+    world = followed(cores)
+    world.inject(HistoryCompacted(pick=1, seconds=8.0))
+    world.run(20.0)
+    return world
+
+
+def nothing_goes_wrong(cores: Cores | None = None) -> World:
+    """For minutes, and nobody writes."""
+    world = followed(cores, write_pause=1e6, probe_interval=5.0)
+    world.run(200.0)
+    return world
+
+
+def the_target_is_away_at_a_reopening(cores: Cores | None = None) -> World:
+    """Only the scheduler cannot reach it, so the other site still sees the closed mark."""
+    world = followed(cores)
+    world.inject(OperatorCloses(pick=0, seconds=30.0))
+    reach(world, lambda: phase(world) == "closed")
+    world.run(20.0)
+    world.network.cut(world.scheduler.host.name, PARTY)
+    world.run(60.0)
+    return world
+
+
+ALL = (
+    the_leader_moves,
+    every_second_is_fetched,
+    all_data_is_lost,
+    the_survivor_lags,
+    backups_follow_each_other,
+    the_history_is_compacted_meanwhile,
+    nothing_goes_wrong,
+    the_target_is_away_at_a_reopening,
+)

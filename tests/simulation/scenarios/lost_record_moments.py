@@ -1,0 +1,92 @@
+"""In these scenarios the record is lost while no quorum runs, and an operator rebuilds it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import by_name, durable, healthy, reach
+
+RESEED_TIMEOUT = 40.0
+
+
+def on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> World:
+    """Return a healthy cluster that has acknowledged writes."""
+    defaults = {"cluster_size": 3, "volume_size": 512.0, "keeps_sandboxes": True}
+    world = healthy(
+        cores, agents, reseed_timeout=RESEED_TIMEOUT, ping_timeout=5.0, **defaults | options
+    )
+    world.run(20.0)
+    return world
+
+
+def member_hosts(world: World) -> list[str]:
+    return [executor.container.host.name for _, executor in sorted(by_name(world).items())]
+
+
+def lose_power_and_record(world: World, off: Iterable[str], back: Iterable[str]) -> None:
+    """The master keeps running."""
+    for host in off:
+        world.mesos.power_off(host)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    world.run(5.0)
+    for host in back:
+        world.mesos.power_on(host)
+
+
+def reseed_without_two(world: World) -> list[str]:
+    """Switch two members' machines off, wait for the new cluster, and return those machines."""
+    former = member_hosts(world)[1:]
+    for host in former:
+        world.mesos.power_off(host)
+    reach(world, lambda: bool(durable(world).reseeds))
+    world.run(40.0)
+    return former
+
+
+def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> World:
+    """The master forgets all tasks too, and there is room for a second, empty cluster."""
+    world = on_volumes(cores, agents=6, **options)
+    world.inject(RecordLostInPowerCut(pick=15, seconds=10.0))  # the agents get new IDs
+    world.run(20.0)
+    world.heal()
+    return world
+
+
+def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
+    """A scheduler without the flag runs until the master has given up the agents' former IDs."""
+    world = only_the_volumes_are_left(cores)
+    world.run(600.0)
+    return world
+
+
+def an_old_majority_returns_first(cores: Cores | None = None, agents: int = 3) -> World:
+    """A reseed has replaced the cluster of these volumes."""
+    world = on_volumes(cores, agents)
+    former = reseed_without_two(world)
+    current = member_hosts(world)
+    lose_power_and_record(world, current, former)
+    world.run(RESEED_TIMEOUT - 10.0)
+    for host in current:
+        world.mesos.power_on(host)
+    world.run(100.0)
+    return world
+
+
+def a_minority_returns_beside_a_newer_backup(cores: Cores | None = None) -> World:
+    """The other two machines stay off until a reseed has replaced them."""
+    world = on_volumes(cores, backup_interval=1800.0)
+    behind, *ahead = member_hosts(world)
+    world.operator.pause(60)  # or the member that is behind would be replaced
+    world.run(2.0)
+    world.mesos.power_off(behind)
+    world.run(20.0)
+    world.operator.back_up()
+    world.run(15.0)
+    lose_power_and_record(world, ahead, [behind])
+    world.run(30.0)
+    reach(world, lambda: bool(durable(world).reseeds))
+    return world

@@ -1,0 +1,68 @@
+"""Worlds in which Mesos, or a machine, says something else than what is meant, or nothing at all.
+
+Each takes the cores that are to get through it, and ends before faults do.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.simulation.faults.masters import MachineScheduledSilently, SchedulePostedAgain
+from etcdmesos.simulation.faults.operations import MachineScheduled
+from etcdmesos.simulation.options import Cores, Options
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import by_name, healthy
+
+A_READING = 65.0
+"""Seconds within which the maintenance schedule is read."""
+
+
+def a_schedule_is_posted_again(cores: Cores | None = None) -> World:
+    """While the member that has to leave waits for a place for another one."""
+    world = healthy(cores, agents=5)
+    world.inject(MachineScheduled(pick=0, seconds=A_READING))
+    world.run(A_READING)
+    world.inject(SchedulePostedAgain(pick=1))
+    world.run(A_READING)
+    return world
+
+
+def nobody_asks_to_leave_a_machine(cores: Cores | None = None) -> World:
+    """It is on the schedule, and Mesos makes no inverse offer."""
+    world = healthy(cores, agents=6)
+    world.inject(MachineScheduledSilently(pick=0, seconds=A_READING))
+    world.run(2 * A_READING)
+    return world
+
+
+def a_namesake_is_hidden(cores: Cores | None = None) -> World:
+    """By the master's ACLs, when a cluster is to begin."""
+    options = Options(seed=1, agents=6, elected=False, neighbour=True, frameworks_hidden=True)
+    world = World(options, cores)
+    world.start()
+    world.run(30.0)
+    return world
+
+
+def a_machine_vanishes(cores: Cores | None = None) -> World:
+    """With a member, and nobody says so."""
+    world = healthy(cores, agents=6)
+    world.mesos.power_off(by_name(world)["etcd-1"].container.host.name)
+    world.run(30.0)
+    return world
+
+
+def users_meet_certificates(cores: Cores | None = None) -> World:
+    """etcd's users are switched on where members have certificates, and stay on."""
+    world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
+    world.operator.switch_users(True)
+    world.run(10.0)
+    return world
+
+
+def a_member_with_a_certificate_is_lost(cores: Cores | None = None) -> World:
+    """While etcd's users are on: whoever takes its place needs a certificate, too."""
+    world = healthy(cores, agents=4, cluster_size=3, tls=True, etcd_user=True)
+    world.operator.switch_users(True)
+    world.run(10.0)
+    by_name(world)["etcd-1"].kill()
+    world.run(100.0)
+    return world

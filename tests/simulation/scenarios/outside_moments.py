@@ -1,0 +1,65 @@
+"""Worlds in which members run outside; each takes the cores that are to get through it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import (
+    RESEEDS_WITHIN,
+    by_name,
+    durable,
+    healthy,
+    phase,
+    reach,
+)
+
+
+def a_cluster_is_taken_in(
+    cores: Cores | None = None, cluster_size: int = 3, **options: Any
+) -> World:
+    """All but the last member outside are replaced, and nobody says more."""
+    world = healthy(
+        cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size, **options
+    )
+    reach(world, lambda: len(external_members(durable(world))) == 1 and phase(world) == "healthy")
+    world.run(60.0)
+    return world
+
+
+def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
+    """One of two members here ends for good while the one outside has no power: nobody can tell
+    whether that serves, or with whom, until it is back."""
+    world = a_cluster_is_taken_in(cores)
+    [last] = external_members(durable(world))
+    host = world.hosts[last.host]
+    host.power_off()
+    world.undo_after(2 * RESEEDS_WITHIN, host.power_on)
+    next(iter(by_name(world).values())).kill()
+    world.run(2 * RESEEDS_WITHIN)
+    assert durable(world).generation == 1
+    return world
+
+
+def a_majority_is_lost_beside_one_outside(cores: Cores | None = None) -> World:
+    """Three of four members here end for good.  The last one outside can't be stopped from here,
+    and could serve with them: people are waited for, who end that one, too."""
+    world = a_cluster_is_taken_in(cores, cluster_size=5)
+    for executor in list(by_name(world).values())[:3]:
+        executor.kill()
+    world.run(RESEEDS_WITHIN)
+    assert durable(world).generation == 1
+    return world
+
+
+def a_cluster_is_let_go(cores: Cores | None = None, **options: Any) -> World:
+    """People start a member outside for each that is left here."""
+    world = a_cluster_is_taken_in(cores, **options)
+    assert world.outsiders is not None
+    for count in (2, 3):
+        world.outsiders.move_out()
+        reach(world, lambda: len(external_members(durable(world))) == count)  # noqa: B023
+        reach(world, lambda: len(durable(world).members) == 3)
+    return world

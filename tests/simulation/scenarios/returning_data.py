@@ -1,0 +1,97 @@
+"""Scenarios in which data that was written off turns up again."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.worst_moments import durable, healthy, phase, reach
+
+VOLUMES = {"volume_size": 4096.0}
+FULL_AGENTS = {**VOLUMES, "one_volume_per_agent": True, "backup_interval": 1800.0}
+
+
+def written_to(cores: Cores | None = None, size: int = 3, **options: Any) -> World:
+    """Return a cluster with one member on each agent, and writes that no backup has."""
+    timeouts = {"reseed_timeout": 60.0, "ping_timeout": 2.0}
+    world = healthy(cores, size, cluster_size=size, keeps_sandboxes=True, **timeouts, **options)
+    world.run(20.0)
+    return world
+
+
+def without_disks(cores: Cores | None = None, **options: Any) -> World:
+    """All agents have started without their disks, and the executors have found no data."""
+    world = written_to(cores, **options)
+    for host in world.mesos.agents:
+        boot_without_disk(world, host)
+    reach(world, lambda: phase(world) in ("lost", "restoring"))
+    return world
+
+
+def mount_all(world: World, pause: float = 0.0) -> World:
+    for host in world.mesos.agents:
+        mount(world, host)
+        world.run(pause)
+    return world
+
+
+def disks_are_mounted_late(cores: Cores | None = None, **options: Any) -> World:
+    """They are mounted one by one, and no agent is restarted."""
+    return mount_all(without_disks(cores, **options), pause=40.0)
+
+
+def declared_dead(cores: Cores | None = None, **options: Any) -> World:
+    """All machines are off, and the operator has declared their members dead."""
+    world = written_to(cores, **options)
+    for host in world.mesos.agents:
+        world.mesos.power_off(host)
+    world.run(25.0)
+    world.operator.declare_dead()
+    reach(world, lambda: phase(world) == "lost")
+    return world
+
+
+def volumes_return_during_a_restore(cores: Cores | None = None) -> World:
+    """They leave no room for the restore that the operator has requested."""
+    world = declared_dead(cores, **FULL_AGENTS)
+    world.operator.restore()
+    reach(world, lambda: phase(world) == "restoring")
+    return world
+
+
+def volumes_return_after_the_record_is_lost(cores: Cores | None = None) -> World:
+    """Only the backups seemed to be left, so the operator has requested a restore."""
+    world = written_to(cores, **FULL_AGENTS)
+    for host in world.mesos.agents:
+        world.mesos.power_off(host)
+    world.run(25.0)
+    world.mesos.fail_over()
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    reach(world, lambda: phase(world) == "restoring")
+    for host in world.mesos.agents:
+        world.mesos.power_on(host, new_id=True)
+    return world
+
+
+def the_declared_dead_return_after_a_restore(cores: Cores | None = None) -> World:
+    """Their volumes have writes that the backup lacks."""
+    world = declared_dead(cores, size=1, backup_interval=1800.0, **VOLUMES)
+    world.operator.restore()
+    reach(world, lambda: phase(world) == "restoring")
+    world.heal()
+    world.run(60.0)
+    return world
+
+
+def a_majority_is_not_found(**options: Any) -> tuple[World, list[str]]:
+    """Return a world in which two of three agents have no disk, and those agents."""
+    world = written_to(**options)
+    late = hosts(world)[1:]
+    for host in late:
+        boot_without_disk(world, host)
+    reach(world, lambda: sum(member.data_gone for member in durable(world).members) == 2)
+    return world, late

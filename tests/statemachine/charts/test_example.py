@@ -1,0 +1,197 @@
+"""The controller of docs/library/statemachine.md runs unchanged, whatever happens to it."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis.stateful import run_state_machine_as_test
+from hypothesis.strategies import just
+
+from etcdmesos.errors import BadChart
+from etcdmesos.statemachine.step import Step
+from etcdmesos.statemachine.testing import Broken, faulty_world
+from tests.support import pages
+from tests.support.waiting import until
+
+ROOT = Path(__file__).resolve().parents[3]
+PAGE = ROOT / "docs" / "library/statemachine.md"
+SEEDED = settings(
+    derandomize=True,
+    database=None,
+    deadline=None,
+    max_examples=100,
+    phases=[Phase.generate],
+    stateful_step_count=20,
+    suppress_health_check=list(HealthCheck),
+)
+
+
+def blocks(*replaced):
+    """What the page has people write: the chart, and the code in its order."""
+    return pages.blocks(PAGE, *replaced)
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    """Runs code of the page, in which something may be replaced; returns all its names."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def run_page(*replaced, only=None):
+        chart, *code = blocks(*replaced)
+        Path("failover.yaml").write_text(chart)
+        Path("failover.py").write_text(code[0])
+        scope = {"__name__": "failover"}
+        for text in code[:only]:
+            exec(text, scope)  # noqa: S102 - what the page tells people to write
+        return scope
+
+    yield run_page
+    sys.modules.pop("failover", None)
+
+
+def test_the_example_runs(run):
+    """Every line of code on the page, with the outcomes shown."""
+    example = run()
+    before = example["start"](None, 0.0)
+    step = Step(model=before, commands=(example["Promote"](server="db-2"),))
+    with pytest.raises(example["InvariantBroken"]):
+        example["promoted_only_when_fenced"](before, step)
+
+
+def test_the_example_passes_its_exhaustive_test(run):
+    run()["test_every_order"]()
+
+
+def test_an_action_on_the_wrong_event_is_refused_as_shown(run):
+    with pytest.raises(BadChart) as refused:
+        run(("dest: promoting, why", "dest: promoting, before: take_over, why"))
+    assert f"    {refused.value}\n" in PAGE.read_text()
+
+
+def test_a_variant_keeps_the_invariants(run):
+    example = run(only=1)
+    careless = example["controller"].variant(fence=example["promote"])
+    arguments = (example["start"](None, 0.0), example["FailoverAsked"](), 0.0)
+    with pytest.raises(example["InvariantBroken"]):
+        careless.step(*arguments)
+    assert careless.without_invariants().step(*arguments).model.phase == "fencing"
+
+
+def test_the_example_bears_any_order(run):
+    case = run()["TestFailover"]
+    case.settings = settings(SEEDED, max_examples=100, stateful_step_count=40)
+    case("runTest").runTest()
+
+
+PROGRAM = """#!/bin/sh
+echo "$(basename "$0") $*" >> done
+test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
+"""
+
+
+def test_the_example_goes_on_after_kill_9(tmp_path):
+    """In production: the primary is silent, and the process dies between fencing and promoting."""
+    chart, code, *_, production, _ = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
+    (tmp_path / "failover.yaml").write_text(chart)
+    (tmp_path / "failover.py").write_text(f"{code}\n{production}")
+    for name in ("pg_isready", "ipmitool", "ssh"):
+        (tmp_path / name).write_text(PROGRAM)
+        (tmp_path / name).chmod(0o755)
+    (tmp_path / "fails-ssh").touch()
+    done = tmp_path / "done"
+    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": ROOT}
+
+    def start():
+        command = [sys.executable, "failover.py"]
+        with (tmp_path / "log").open("a") as log:
+            return subprocess.Popen(command, cwd=tmp_path, env=environment, stderr=log)
+
+    process = start()
+    until(lambda: done.exists() and "ssh db-2 pg_ctl promote" in done.read_text())
+    process.kill()
+    process.wait()
+    done.unlink()
+    (tmp_path / "fails-ssh").unlink()
+    process = start()
+    until(lambda: "serving" in (tmp_path / "log").read_text())
+    process.terminate()
+    assert process.wait(60) == 0
+    assert "ipmitool" not in done.read_text()
+
+
+FAILURES = "[command_failed, command_unknown]"
+TO_COMMAND_DONE = [
+    ("  fence_done:", "  command_failed: x\n  command_unknown: x\n  command_done:"),
+    ("{trigger: fence_done", "{trigger: command_done"),
+    ("transitions:\n", f"transitions:\n  - {{trigger: {FAILURES}, source: '*', why: x}}\n"),
+]
+TRAPS = {
+    "a late answer while fencing asks again": (
+        [
+            ("context.ask(Fence(", "context.emit(Fence("),
+            *TO_COMMAND_DONE,
+            ("[fence_done, promote_done]", "[command_done, promote_done]"),
+        ],
+        "is requested again",
+    ),
+    "the outcome of one command is taken for that of another": (
+        [
+            ("context.ask(Fence(", "context.ask(CutPower(server=''), Fence("),
+            ("class FailoverAsked", "class CutPower(Fence): ...\n\n\nclass FailoverAsked"),
+            ("  promote_done: The standby is the primary now.\n", ""),
+            ("CommandDone[Promote]", "CommandDone"),
+            ("{trigger: promote_done", "{trigger: command_done"),
+            *TO_COMMAND_DONE,
+            ("[fence_done, promote_done]", "command_done"),
+            ("impossible:\n", ""),
+        ],
+        "requested while fencing, ends promoting: use its own event",
+    ),
+    "every moment has a command of its own": (
+        [
+            ("class Check(Command):", "class Check(Command):\n    at: float = 0.0"),
+            ("Check(server=context.model.primary)", "Check(server='db-1', at=context.now)"),
+        ],
+        "a moment later, so both would be sent: a command must not contain the current time",
+    ),
+    "a failure is tried again at once": (
+        [("class Fence(Command):", "class Fence(Command):\n    first_pause = 0.0")],
+        "failed and is requested again with no delay",
+    ),
+}
+
+
+def test_an_observation_that_ends_nothing_is_found(run):
+    """Its command would be under way for ever, and never be asked for again."""
+    seen = [
+        ("  fence_done:", "  seen: x\n  fence_done:"),
+        ("{trigger: check_done", "{trigger: [seen, check_done]"),
+        ("[check_done, failover_asked]", "[seen, check_done, failover_asked]"),
+        ("class FailoverAsked", "class Seen(Event): ...\n\n\nclass FailoverAsked"),
+    ]
+    example = run(*seen, only=1)
+    answers = {example["Check"]: lambda _: example["Seen"]()}
+    world = faulty_world(example["controller"], example["start"], answers=answers)
+    with pytest.raises(
+        Broken, match=r"Seen does not complete Check\(.*`ends = Check` in its class"
+    ):
+        run_state_machine_as_test(world, settings=SEEDED)
+
+
+@pytest.mark.parametrize(("planted", "said"), TRAPS.values(), ids=TRAPS)
+def test_each_trap_is_found(run, planted, said):
+    example = run(*planted, only=1)
+    world = faulty_world(
+        example["controller"],
+        example["start"],
+        events=[just(example["FailoverAsked"]())],
+        settled=lambda database: database.phase == "serving",
+    )
+    with pytest.raises((Broken, ExceptionGroup)) as found:
+        run_state_machine_as_test(world, settings=SEEDED)
+    errors = getattr(found.value, "exceptions", [found.value])
+    assert any(said in str(error) for error in errors), errors

@@ -1,0 +1,46 @@
+"""An invariant rejects a step in whichever way it objects."""
+
+import pytest
+
+from etcdmesos.errors import InvariantBroken
+from etcdmesos.statemachine.controller import Controller
+from tests.statemachine.testers import bell
+
+
+def press(invariant):
+    chart = bell.controller.chart.definition
+    controller = Controller(chart, functions=vars(bell), invariants=[invariant])
+    return controller.step(bell.start(None, 0.0), bell.Pressed(), 0.0)
+
+
+def quiet_hours(_before, _step):
+    yield "too loud"
+
+
+@pytest.mark.parametrize(
+    ("invariant", "message"),
+    [
+        (lambda *_: False, "the invariant returned False"),
+        (lambda *_: "too loud", "too loud"),
+        (lambda *_: ["too loud"], "too loud"),
+        (lambda *_: InvariantBroken("too loud"), "too loud"),
+        (lambda *_: iter([True, False]), "False"),
+        (quiet_hours, "quiet_hours: too loud"),
+    ],
+)
+def test_an_objection_rejects_the_step(invariant, message):
+    with pytest.raises(InvariantBroken, match=message):
+        press(invariant)
+
+
+@pytest.mark.parametrize("result", [None, True, "", [], iter(())])
+def test_a_step_without_an_objection_is_valid(result):
+    assert press(lambda *_: result).commands == (bell.Ring(),)
+
+
+def test_an_async_generator_is_rejected():
+    async def never_runs(_before, _step):
+        yield "too loud"
+
+    with pytest.raises(TypeError, match="never awaited"):
+        press(never_runs)

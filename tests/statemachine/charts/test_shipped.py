@@ -1,0 +1,112 @@
+"""The charts that ship: they load, and their pictures and tables are what they say."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.cluster.controller import CHART, Controller
+from etcdmesos.cluster.state import events
+from etcdmesos.errors import BadChart
+from etcdmesos.statemachine.definition import Definition, parse, read
+from etcdmesos.statemachine.picture import markdown
+from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.strict_yaml import load
+from etcdmesos.statemachine.triggers import event_name
+
+FOLDER = Path(__file__).resolve().parents[3] / "statecharts"
+CHARTS = sorted(path.stem for path in FOLDER.glob("*.yaml"))
+
+
+@pytest.mark.parametrize("name", CHARTS)
+def test_the_committed_picture_is_the_chart(name: str) -> None:
+    """`statecharts/<name>.md` begins with what the chart says now (`make statecharts`)."""
+    assert (FOLDER / f"{name}.md").read_text(encoding="utf-8").startswith(markdown(read(name)))
+
+
+@pytest.mark.parametrize("name", CHARTS)
+def test_the_table_has_every_cell(name: str) -> None:
+    """The table shows one cell for every (state, event), and none of them is empty."""
+    definition = read(name)
+    lines = markdown(definition).splitlines()
+    start = next(n for n, line in enumerate(lines) if line.startswith("| event |"))
+    header = [cell.strip() for cell in lines[start].strip("|").split("|")]
+    assert header == ["event", *definition.states]
+    events = [event for event in definition.events if event not in definition.automatic]
+    table = lines[start + 2 : start + 2 + len(events)]
+    for event, line in zip(events, table, strict=True):
+        first, *cells = [cell.strip() for cell in line.strip("|").split("|")]
+        assert first == f"`{event}`"
+        for state, cell in zip(definition.states, cells, strict=True):
+            assert cell == _expected(definition, state, event)
+
+
+def _expected(definition: Definition, state: str, event: str) -> str:
+    """The cell worked out in another way than the picture's: from what is ignored first."""
+    for sign, entries in (("-", definition.ignored), ("!", definition.impossible)):
+        if any(entry.trigger == event and state in entry.source for entry in entries):
+            return sign
+    said = []
+    for row in definition.transitions:
+        if row.trigger == event and state in row.source:
+            text = ", ".join(row.before) or "reconcile"
+            if row.conditions:
+                text = f"[{', '.join(row.conditions)}] {text}"
+            said.append(text + (f" → **{row.dest}**" if row.dest else ""))
+    return "<br>".join(said)
+
+
+@pytest.mark.parametrize("name", CHARTS)
+def test_the_picture_has_every_arrow(name: str) -> None:
+    """The diagram shows exactly the changes of state that there are."""
+    definition = read(name)
+    drawn = {
+        (line.split("-->")[0].strip(), line.split("-->")[1].split(":")[0].strip())
+        for line in markdown(definition).splitlines()
+        if " --> " in line
+    }
+    allowed = {(s, t.dest) for t in definition.transitions if t.dest for s in t.source}
+    allowed -= {(state, state) for state in definition.states}
+    assert drawn == allowed | {("[*]", definition.initial)}
+
+
+def test_the_cluster_chart_knows_every_event_class() -> None:
+    """Every event class the outside may send is an event of the chart, and the other way round."""
+    classes = {
+        event_name(kind)
+        for kind in vars(events).values()
+        if isinstance(kind, type) and issubclass(kind, Event) and not kind.__subclasses__()
+    }
+    definition = read(CHART)
+    assert classes == set(definition.events) - definition.automatic
+
+
+def test_the_names_an_event_class_gets() -> None:
+    """CamelCase becomes snake_case."""
+    assert event_name(events.TaskUpdated) == "task_updated"
+    assert event_name(events.MasterStateRead) == "master_state_read"
+
+
+def test_every_condition_and_action_says_what_it_is() -> None:
+    """The chart's words are looked up in Python: each has a sentence there."""
+    chart = Controller().chart
+    assert chart.definition.name == CHART
+    for word in (*chart.conditions.values(), *chart.actions.values()):
+        assert (word.__doc__ or "").strip()
+
+
+@pytest.mark.parametrize("name", CHARTS)
+def test_a_chart_as_json_is_the_same(name: str) -> None:
+    """The executables carry charts as JSON, which is read without a parser of YAML."""
+    origin = f"statecharts/{name}.yaml"
+    text = (FOLDER / f"{name}.yaml").read_text(encoding="utf-8")
+    assert parse(json.dumps(load(text, origin)), origin) == parse(text, origin)
+
+
+@pytest.mark.parametrize(("text", "said"), [('{"a": 1, "a": 2}', "'a' twice"), ("{a", "not JSON")])
+def test_a_chart_as_json_is_refused_as_yaml_is(text: str, said: str) -> None:
+    """No key twice, and nothing that cannot be read."""
+    with pytest.raises(BadChart, match=said):
+        load(text, "statecharts/lamp.yaml")

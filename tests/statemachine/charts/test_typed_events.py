@@ -1,0 +1,60 @@
+"""A function that declares its event gets it, and cannot be attached to another."""
+
+import pytest
+
+from etcdmesos.errors import BadChart
+from etcdmesos.statemachine.definition import parse
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
+from tests.statemachine.testers.bell import CHART, Pressed, Ring, controller, start
+
+ON_BOTH = parse(CHART.replace("dest: rung,", "dest: rung, before: count,"), "bell.yaml")
+
+
+class Knock(Command): ...
+
+
+def declaring(kind):
+    def action(context: "NotImported", event: kind):  # noqa: F821 - as under TYPE_CHECKING
+        return context.update(unsaved=event)
+
+    return action
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        Event,
+        Pressed | CommandDone,
+        Pressed | CommandDone[Ring | Knock],
+        "Pressed | CommandDone[Ring]",
+    ],
+)
+def test_the_action_gets_its_event(kind):
+    typed, model = controller.variant(ON_BOTH, count=declaring(kind)), start(None, 0.0)
+    for event in (Pressed(), CommandDone(command=Ring())):
+        model = typed.variant().step(model, event, 0.0).model
+        assert model.unsaved is event
+
+
+@pytest.mark.parametrize(
+    "kind", [Pressed, "Pressed", Pressed | CommandDone[Knock], Pressed | CommandFailed[Ring]]
+)
+def test_another_event_is_refused(kind):
+    typed = controller.variant(count=declaring(kind))
+    with pytest.raises(BadChart, match=r"bell.yaml:11: count would get ring_done, but declares"):
+        typed.variant(ON_BOTH)
+
+
+def test_a_reconcile_action_cannot_declare_one_event():
+    with pytest.raises(BadChart, match="ring would get every event, but declares pressed"):
+        controller.variant(ring=declaring(Pressed))
+
+
+def test_an_unknown_type_is_refused():
+    with pytest.raises(BadChart, match=r"event type of count cannot be resolved.*Missing"):
+        controller.variant(count=declaring("Missing"))
+
+
+def test_a_second_parameter_with_a_default_is_not_the_event():
+    plain = controller.variant(count=lambda context, by=5: context.update(presses=by))
+    assert plain.step(start(None, 0.0), Pressed(), 0.0).model.presses == 5

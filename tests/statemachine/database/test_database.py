@@ -1,0 +1,131 @@
+"""A controller written from docs/library/statemachine.md alone, and the same with threads."""
+
+import threading
+
+import pytest
+
+from etcdmesos.statemachine.record_file import RecordFile
+from etcdmesos.statemachine.runtime import Runtime, unix_time
+from etcdmesos.statemachine.testing import faulty_world
+from etcdmesos.statemachine.threads import Functions
+from tests.statemachine.database import controller, with_threads
+from tests.statemachine.database.controller import (
+    Check,
+    Fence,
+    Follow,
+    PositionRead,
+    Promote,
+    ReadPosition,
+)
+from tests.support.waiting import until
+
+TestDatabase = faulty_world(
+    controller.controller,
+    controller.start,
+    settled=lambda model: model.phase == "serving",
+    answers={ReadPosition: lambda command: PositionRead(server=command.server, position=1)},
+).TestCase
+
+
+class Server:
+    """One of the three; it obeys the newest term that it has heard of."""
+
+    def __init__(self, log_end):
+        self.log_end, self.alive, self.term, self.role = log_end, True, 0, ""
+
+    def obey(self, term, role=""):
+        if not self.alive:
+            raise ConnectionError("it is gone")
+        if term < self.term:
+            raise PermissionError(f"term {self.term} has begun")
+        self.term, self.role = term, role or self.role
+
+    def check(self, term):
+        self.obey(term)
+
+    def fence(self, term):
+        """Also without its help."""
+        self.role = "fenced"
+
+    def position(self, term):
+        self.obey(term)
+        return self.log_end
+
+    def promote(self, term):
+        self.obey(term, "primary")
+
+    def follow(self, primary, term):
+        self.obey(term, f"follows {primary}")
+
+
+class Charted:
+    """The one with a chart, as a program runs it."""
+
+    def __init__(self, servers, folder):
+        store = RecordFile(
+            folder / "record.json", controller.Database, controller.controller.commands
+        )
+        model = controller.start(store.load(), unix_time())
+        self.runtime = Runtime(controller.controller.step, model, store)
+        self.runtime.attach(
+            Functions(
+                self.runtime.post,
+                {
+                    Check: lambda c: servers[c.server].check(c.term),
+                    Fence: lambda c: servers[c.server].fence(c.term),
+                    ReadPosition: lambda c: PositionRead(
+                        server=c.server, position=servers[c.server].position(c.term)
+                    ),
+                    Promote: lambda c: servers[c.server].promote(c.term),
+                    Follow: lambda c: servers[c.server].follow(c.primary, c.term),
+                },
+            )
+        )
+        self.thread = threading.Thread(target=self.runtime.run)
+        self.thread.start()
+
+    def close(self):
+        self.runtime.stop()
+        self.thread.join()
+
+
+def threaded(servers, _folder):
+    return with_threads.Failover(servers)
+
+
+@pytest.fixture
+def servers(monkeypatch):
+    """Looked at often, so that nobody waits long."""
+    for module in (controller, with_threads):
+        monkeypatch.setattr(module, "EVERY", 0.02)
+        monkeypatch.setattr(module, "PATIENCE", 0.2)
+    return {"a": Server(9), "b": Server(7), "c": Server(8)}
+
+
+def roles(servers):
+    return {name: server.role for name, server in servers.items()}
+
+
+@pytest.mark.parametrize("make", [Charted, threaded])
+def test_the_replica_that_has_more_takes_over(make, servers, tmp_path):
+    """Also if it can't be promoted at once; and the old primary follows it once it is back."""
+    keeper = make(servers, tmp_path)
+    until(lambda: roles(servers) == {"a": "", "b": "follows a", "c": "follows a"})
+    servers["a"].alive = False
+    until(lambda: servers["c"].role == "primary" and servers["b"].role == "follows c")
+    servers["a"].alive = True
+    until(lambda: roles(servers) == {"a": "follows c", "b": "follows c", "c": "primary"})
+    keeper.close()
+
+
+def test_a_restart_changes_nothing(servers, tmp_path):
+    """Who is the primary is on record; the one with threads would take the first one for it."""
+    keeper = Charted(servers, tmp_path)
+    servers["a"].alive = False
+    until(lambda: servers["b"].role == "follows c")
+    keeper.close()
+    servers["b"].role = ""
+    keeper = Charted(servers, tmp_path)
+    until(lambda: servers["b"].role == "follows c")
+    keeper.close()
+    assert servers["c"].term == 1

@@ -1,0 +1,152 @@
+"""Coroutines carry out commands, and the loop can be awaited."""
+
+import asyncio
+import queue
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from etcdmesos.errors import BadChart
+from etcdmesos.statemachine.aio import AsyncRuntime, Coroutines
+from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.ports import NoRecord
+from etcdmesos.statemachine.record_file import RecordFile
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.step import CommandDone, CommandUnknown, Exit
+from etcdmesos.statemachine.threads import Functions
+from tests.statemachine.testers import bell
+from tests.statemachine.testers.bell import Bell, Pressed, Ring, controller, start
+
+LEAVING = controller.variant(rest=lambda context: context.emit(Exit(status=7)))
+
+
+async def nothing(*_):
+    await asyncio.sleep(0)
+
+
+def runtime_with(ring, store, port=Coroutines, **options):
+    runtime = AsyncRuntime(LEAVING.step, start(None, 0.0), store, **options)
+    runtime.attach(port(runtime.post, {Ring: ring}))
+    return runtime
+
+
+def test_a_command_runs_on_the_callers_loop_after_the_save(tmp_path):
+    store, seen = RecordFile(tmp_path / "bell", Bell, [Ring]), []
+
+    async def ring(_command):
+        seen.append((asyncio.get_running_loop(), store.load().under_way))
+
+    async def main():
+        assert await runtime_with(ring, store).run(Pressed()) == 7
+        assert seen == [(asyncio.get_running_loop(), (Ring(),))]
+
+    asyncio.run(main())
+    RecordFile(tmp_path / "bell", Bell).close()  # the lock is free
+
+
+@pytest.mark.parametrize("error", [TimeoutError, KeyError, asyncio.CancelledError, False])
+@pytest.mark.parametrize("port", [Coroutines, Functions])
+def test_a_coroutine_that_raises_or_returns_false_is_retried(error, port, monkeypatch):
+    monkeypatch.setattr(Ring, "first_pause", 0.01)
+    errors, events = [error, None], []
+
+    async def ring(_command):
+        if result := errors.pop(0):
+            raise result
+        return result
+
+    runtime = runtime_with(ring, NoRecord(), port, on_step=lambda event, *_: events.append(event))
+    assert asyncio.run(asyncio.wait_for(runtime.run(Pressed()), 60)) == 7
+    assert isinstance(events[1], CommandUnknown)
+    assert events[1].reason
+
+
+@pytest.mark.parametrize("how", ["stop", "cancel"])
+def test_commands_are_cancelled_before_run_returns(how):
+    async def main():
+        ringing, cleaned = asyncio.Event(), []
+
+        async def ring(_command):
+            ringing.set()
+            try:
+                await asyncio.Future()
+            finally:
+                cleaned.append(await nothing())
+
+        runtime = runtime_with(ring, NoRecord())
+        task = asyncio.create_task(runtime.run())
+        await asyncio.to_thread(runtime.post, Pressed())
+        await ringing.wait()
+        (runtime.stop if how == "stop" else task.cancel)()
+        await asyncio.wait([task])
+        assert cleaned
+        assert task.cancelled() if how == "cancel" else task.result() == 0
+        return runtime
+
+    asyncio.run(main()).post(Pressed())  # harmless, although the event loop is closed
+
+
+def test_a_slow_save_blocks_no_task_and_finishes_before_the_store_closes():
+    saving, finish, calls = threading.Event(), threading.Event(), []
+
+    class SlowStore(NoRecord):
+        def save(self, record):
+            saving.set()
+            calls.append("saved" if finish.wait(60) else "blocked")
+
+        def close(self):
+            calls.append("closed")
+
+    async def main():
+        task = asyncio.create_task(runtime_with(calls.append, SlowStore()).run(Pressed()))
+        await asyncio.to_thread(saving.wait)
+        for _ in range(2):
+            task.cancel()
+            await asyncio.wait([task], timeout=0.05)
+        finish.set()
+        await asyncio.wait([task])
+        assert task.cancelled()
+
+    asyncio.run(main())
+    assert calls == ["saved", "closed"]
+
+
+def test_functions_run_a_coroutine_without_an_event_loop():
+    events = queue.SimpleQueue()
+    port = Functions(events.put, {Ring: lambda command: nothing(command)})
+    port.submit(Ring())
+    assert events.get(timeout=60) == CommandDone(command=Ring())
+    port.close()
+
+
+def test_what_is_never_awaited_is_refused_at_once():
+    async def with_event(context, event): ...
+
+    class AsyncStore(NoRecord):
+        save = nothing
+
+    model = start(None, 0.0)
+    for action in (nothing, with_event):
+        with pytest.raises(BadChart, match=r"bell.yaml:9: action count is never awaited"):
+            controller.variant(count=action)
+    with pytest.raises(TypeError, match="an invariant is never awaited"):
+        Controller(controller.chart.definition, functions=vars(bell), invariants=[nothing])
+    with pytest.raises(TypeError, match="on_step is never awaited"):
+        AsyncRuntime(controller.step, model, NoRecord(), on_step=nothing)
+    with pytest.raises(TypeError, match="save is never awaited"):
+        AsyncRuntime(controller.step, model, AsyncStore())
+    with pytest.raises(TypeError, match="attach it to an AsyncRuntime"):
+        Runtime(controller.step, model, NoRecord()).attach(Coroutines(print, {}))
+
+
+def test_saves_do_not_wait_for_the_default_executor():
+    async def main():
+        loop, finish = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        blocking = loop.run_in_executor(None, finish.wait, 60)
+        await runtime_with(nothing, NoRecord()).run(Pressed())
+        finish.set()
+        assert await blocking
+
+    asyncio.run(main())

@@ -1,0 +1,218 @@
+"""The runtime sends no command that the store does not back, and survives an uncertain save."""
+
+import asyncio
+import math
+from contextlib import suppress
+from copy import deepcopy
+from itertools import count, product
+from typing import Any
+
+import pytest
+from attrs import evolve, field, frozen
+
+from etcdmesos.errors import SaveConflict, SaveUnknown, StoreUnavailable
+from etcdmesos.statemachine.aio import AsyncRuntime
+from etcdmesos.statemachine.context import Saved
+from etcdmesos.statemachine.loop import Loop
+from etcdmesos.statemachine.record_text import RecordText
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.saving import Read, Save, StoreView
+from etcdmesos.statemachine.step import (
+    Command,
+    CommandDone,
+    CommandFailed,
+    DeleteRecord,
+    Exit,
+    LoadRecord,
+    SaveFailed,
+    Step,
+    TimerFired,
+)
+from tests.statemachine.testers import bell
+
+TEXT = RecordText(bell.Bell)  # it omits the commands in progress
+OLD = Saved(state="quiet", fields={"presses": 7})
+FOREIGN = Saved(state="rung", fields={"presses": 99})
+FATES = ("confirmed", "rejected", "lost", "written", "late", "unreadable")
+
+
+class Store:
+    """Compare-and-set, with one fate for each save."""
+
+    def __init__(self, record, fates):
+        self.record, self.fates = record, list(fates)
+        self.version = self.seen = self.conflicts = 0
+        self.late = self.unreadable = None
+
+    def write(self, record):
+        self.record, self.version = TEXT.read(TEXT.write(record)), self.version + 1
+
+    def load(self):
+        if self.unreadable:
+            self.unreadable = False
+            raise StoreUnavailable("no connection")
+        self.seen = self.version
+        return self.record
+
+    def save(self, record):
+        if self.late:
+            self.write(self.late)
+            self.late = None
+        if self.seen != self.version:
+            self.conflicts += 1
+            raise SaveConflict("another version is stored")
+        fate = self.fates.pop(0) if self.fates else "confirmed"
+        if fate == "rejected":
+            raise StoreUnavailable("the disk is full")
+        if fate == "late":
+            self.late = record
+        elif fate != "lost":
+            self.write(FOREIGN if fate == "overwritten" else record)
+        self.unreadable = fate == "unreadable"
+        if fate != "confirmed":
+            raise SaveUnknown("timed out")
+        self.seen = self.version
+
+    def close(self):
+        pass
+
+
+def ring_once(store, kind=Runtime):
+    """Returns the stored state at each ring, and the conflicts that the controller saw."""
+    rings, conflicts, steps = [], [], count()
+
+    class Door:
+        carries_out, close = (bell.Ring,), store.close
+
+        def submit(self, command):
+            rings.append(store.record.state)
+            runtime.post(CommandDone(command=command))
+
+    def watch(event, _before, step):
+        if isinstance(event, SaveFailed) and event.conflict:
+            conflicts.append(event)
+        if next(steps) == 50:
+            raise SystemExit
+        if runtime.model.phase == "rung" and not runtime.model.save_at:
+            runtime.stop()
+
+    clock = count(step=100).__next__  # every timer is due at once
+    runtime = kind(bell.controller.step, bell.start(store.load(), 0), store, clock, watch)
+    runtime.attach(Door())
+    with suppress(SystemExit):
+        result = runtime.run(bell.Pressed())
+        if kind is AsyncRuntime:
+            asyncio.run(result)
+    return rings, conflicts
+
+
+@pytest.mark.parametrize("record", [None, OLD])
+def test_the_controller_never_conflicts_with_its_own_save(record):
+    for fates in product(FATES, repeat=3):
+        store = Store(record, fates)
+        assert ring_once(store) == (["ringing"], []), fates
+        assert store.record.state == "rung", fates
+
+
+@pytest.mark.parametrize("kind", [Runtime, AsyncRuntime])
+def test_the_record_is_read_before_the_next_save(kind):
+    store = Store(None, ["confirmed", "written"])
+    ring_once(store, kind)
+    assert (store.version, store.conflicts) == (3, 0)
+
+
+@pytest.mark.parametrize("earlier", [[], ["confirmed"], ["written"]])
+def test_the_record_of_another_process_is_never_overwritten(earlier, caplog):
+    store = Store(OLD, [*earlier, "overwritten"])
+    rings, conflicts = ring_once(store)
+    assert (store.record, len(rings)) == (FOREIGN, earlier.count("confirmed"))
+    assert len(conflicts) > 5
+    assert caplog.text.count("another process has changed the record") == 1
+
+
+@frozen
+class Play(Command):
+    tune: Any = field(repr=False)
+
+
+def through(text):
+    return lambda record: text.read(text.write(record))
+
+
+ROUND_TRIPS = pytest.mark.parametrize(
+    "round_trip",
+    [through(RecordText(bell.Bell, [Play])), through(TEXT), deepcopy],
+    ids=["known commands", "unknown commands", "own format"],
+)
+
+
+def playing(tunes):
+    return evolve(OLD, state="ringing", under_way=tuple(map(Play, tunes)))
+
+
+def is_conflict(uncertain, loaded):
+    """Return whether a save is refused if the store returns `loaded` after a lost response."""
+    view = StoreView()
+    view.confirm(OLD)
+    save = view.save(uncertain)
+    next(save)
+    with suppress(StopIteration):
+        save.send(SaveUnknown("timed out"))
+    retry = view.save(uncertain)
+    assert isinstance(next(retry), Read)
+    with suppress(StopIteration):
+        retry.send(loaded)
+    return "another process" in view.last_error
+
+
+@ROUND_TRIPS
+def test_a_record_that_differs_only_in_its_commands_is_a_conflict(round_trip):
+    for own, stored in product(["", "a", "b", "ab"], repeat=2):
+        assert is_conflict(playing(own), round_trip(playing(stored))) == (own != stored)
+
+
+@ROUND_TRIPS
+@pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
+def test_an_own_save_is_recognized_with_an_unusual_command(round_trip, tune):
+    own = playing(["a", tune])
+    assert not is_conflict(own, round_trip(own))
+
+
+def new_loop(step, model):
+    return Loop(step, model, lambda *_: None, lambda *_: None)
+
+
+POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), every=5))
+
+
+@pytest.mark.parametrize("record", [None, OLD])
+def test_fields_that_start_sets_are_saved_once_before_a_polled_command(record):
+    model = evolve(bell.start(record, 0), phase="ringing", presses=42)
+    loop = new_loop(POLLING.step, model)
+    assert list(loop.take(TimerFired(), 0)) == [Save(model.record), bell.Ring()]
+    assert not list(loop.take(CommandFailed(command=bell.Ring(), reason="x"), 0))
+    assert list(loop.take(TimerFired(), 5)) == [bell.Ring()]
+
+
+def sending(*commands):
+    return new_loop(lambda model, *_: Step(model=model, commands=commands), bell.start(None, 0))
+
+
+def test_a_core_that_ignores_a_failed_save_sends_nothing_unsaved():
+    loop = sending(bell.Ring())
+    for _ in range(2):
+        turn = loop.take(TimerFired(), 0)
+        assert isinstance(next(turn), Save)
+        with pytest.raises(StopIteration):
+            turn.send(StoreUnavailable("the disk is full"))
+
+
+@pytest.mark.parametrize("commands", [(), (Exit(status=0),), (LoadRecord(), bell.Ring())])
+def test_a_process_that_waits_exits_or_loads_does_not_write(commands):
+    assert tuple(sending(*commands).take(TimerFired(), 0)) == commands
+
+
+def test_a_deleted_record_is_not_created_again():
+    loop = sending(bell.Ring())
+    loop.handle_erase_result(DeleteRecord(), None)
+    assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]

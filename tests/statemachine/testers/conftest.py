@@ -1,0 +1,63 @@
+import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from etcdmesos.simulation.judging import Violation
+from etcdmesos.simulation.trial import Trial, simulate
+from etcdmesos.statemachine.exploration import explore
+from etcdmesos.statemachine.testing import faulty_world
+from tests.support import pages
+
+
+@pytest.fixture
+def defaults():
+    """hypothesis' default search, but repeatable and without shrinking."""
+    return settings(
+        settings.get_profile("default"),
+        derandomize=True,
+        database=None,
+        deadline=None,
+        phases=[Phase.generate],
+        report_multiple_bugs=False,
+        suppress_health_check=[HealthCheck.too_slow],
+    )
+
+
+@pytest.fixture
+def canary(tmp_path, monkeypatch):
+    """Returns test_canary.py of examples/canary, after replacing text in the example."""
+
+    def load(*replaced):
+        pages.write_canary(tmp_path, *replaced)
+        pages.load(tmp_path / "canary.py", monkeypatch)
+        return pages.load(tmp_path / "test_canary.py", monkeypatch)
+
+    return load
+
+
+@pytest.fixture(params=["explore", "faulty_world", "simulate"])
+def finding(request, defaults):
+    """Runs one tester, and returns the error that it reports, or ""."""
+
+    def run(controller, start, environment, runs=None, **bounds):
+        if request.param == "explore":
+            result = explore(controller, start, environment=environment, **bounds)
+            return "" if result else str(result)
+        try:
+            if request.param == "faulty_world":
+                world = faulty_world(controller, start, environment=environment)
+                run_state_machine_as_test(
+                    world, settings=settings(defaults, max_examples=runs or 100)
+                )
+            else:
+
+                class Simulated(Trial):
+                    machines, make_environment = ("db-1", "db-2"), environment
+
+                Simulated.controller, Simulated.start = controller, staticmethod(start)
+                simulate(Simulated, range(runs or 100))
+        except (AssertionError, Violation) as error:
+            return str(error)
+        return ""
+
+    return run

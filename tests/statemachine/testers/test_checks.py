@@ -1,0 +1,183 @@
+"""Mistakes that every tester must find, planted in the examples of the docs."""
+
+import pytest
+from hypothesis.stateful import run_state_machine_as_test
+
+from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.definition import parse
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.step import Command, Exit
+from etcdmesos.statemachine.testing import Broken, faulty_world
+from tests.statemachine.testers import bell
+from tests.statemachine.testers.bell import Visitor
+from tests.support import pages
+
+pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
+
+IN_THE_CANARY = {
+    "a value that is not of its field's type": (
+        [("updated: frozenset[str]", "updated: frozenset[int]")],
+        "would not load correctly: updated",
+    ),
+    "a set that is changed in place": (
+        [
+            ("updated: frozenset[str]", "updated: set[str]"),
+            ('Rollout(phase="shifting")', 'Rollout(phase="shifting", updated=set())'),
+            ("updated=frozenset()", "updated=set()"),
+            (
+                "context.update(updated=context.model.updated | {event.command.host})",
+                "context.model.updated.add(event.command.host) or context",
+            ),
+        ],
+        "updated was changed in place",
+    ),
+    "an old weight that is counted as the new one": (
+        [("event.command.weight != context.model.weight", "False")],
+        "rolled_back with",
+    ),
+    "a timer that is never set": (
+        [
+            ("context.wake_by(context.model.watch_until)", "context"),
+            ("return AbortAsked()", "pass"),
+        ],
+        "watching",
+    ),
+}
+
+
+@pytest.mark.parametrize(("planted", "said"), IN_THE_CANARY.values(), ids=IN_THE_CANARY)
+def test_a_mistake_is_found(planted, said, canary, finding):
+    tests = canary(*planted)
+    assert said in finding(tests.controller, tests.start, tests.Balancers)
+
+
+# Otherwise the late fence_done is impossible, and that alone reveals the mistake.
+FENCE_IGNORED = [
+    ("[fence_done, promote_done]", "promote_done"),
+    ("check_done, failover_asked]", "check_done, failover_asked, fence_done]"),
+]
+
+
+@pytest.fixture
+def failover(tmp_path, monkeypatch):
+    """The example of docs/library/statemachine.md, with one more transition for Check."""
+    monkeypatch.chdir(tmp_path)
+
+    def load(trigger, entry):
+        replaced = [
+            ("transitions:\n", f"transitions:\n  - {{trigger: {trigger}, {entry}, why: x}}\n")
+        ]
+        if trigger != "check_done":
+            replaced.append(("events:\n  ", f"events:\n  {trigger}: x\n  "))
+            replaced.append(("[check_done, ", f"[{trigger}, check_done, "))
+        if trigger == "seen":
+            seen = "@frozen\nclass Seen(Event):\n    ends = Check\n    server: str\n"
+            replaced.append(("class FailoverAsked", f"{seen}class FailoverAsked"))
+        chart, code, *_ = pages.blocks("library/statemachine.md", *replaced, *FENCE_IGNORED)
+        (tmp_path / "failover.yaml").write_text(chart)
+        (tmp_path / "failover.py").write_text(code)
+        example = pages.load(tmp_path / "failover.py", monkeypatch)
+
+        class Operator(Environment):
+            def carry_out(self, command):
+                observed = trigger == "seen" and isinstance(command, example.Check)
+                return example.Seen(command.server) if observed else None
+
+            @happens(times=2)
+            def asks_for_a_failover(self):
+                return example.FailoverAsked()
+
+        return example.controller, example.start, Operator
+
+    return load
+
+
+@pytest.mark.parametrize(
+    "trigger",
+    ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
+)
+def test_the_outcome_of_a_check_is_not_taken_for_that_of_the_fence(trigger, failover, finding):
+    found = finding(*failover(trigger, "source: fencing, dest: promoting"), seconds=0)
+    assert "requested while serving, ends fencing" in found
+    assert f"({trigger}, failover.yaml:1" in found
+
+
+def test_an_intended_late_outcome_is_accepted(failover, finding):
+    entry = "source: fencing, dest: promoting, late: true"
+    assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
+
+
+def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
+    tests = canary(("context.wake_by(context.model.watch_until)", "context"))
+
+    class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
+        a_command_ends = commands_complete_newest_first = work_goes_on = None
+
+    with pytest.raises(Broken, match="waits forever while watching") as found:
+        run_state_machine_as_test(Undisturbed, settings=defaults)
+    _, after = "\n".join(found.value.__notes__).split("s  faults stop")
+    assert "SetWeight(host='lb-2', weight=10) completes" in after
+    assert "shifting -> watching" in after
+
+
+@pytest.mark.parametrize(
+    ("planted", "said"),
+    [
+        (("(Environment):\n", "(Environment):\n    seen = []\n"), "set it in __init__"),
+        (("assert set(self", "yield set(self"), "check must not use `yield`"),
+        (("environment=Balancers", "environment=Balancers()"), "pass its class"),
+        (("assert set(self", "return set(self"), "must use `assert`"),
+    ],
+)
+def test_an_environment_that_would_check_nothing_is_refused(planted, said, canary):
+    with pytest.raises((TypeError, AssertionError), match=said):
+        canary(planted).test_every_order()
+
+
+def test_a_controller_may_exit_once_it_has_settled(finding):
+    class Patient(Visitor):
+        def settled(self, model):
+            return model.phase != "ringing"
+
+    def leave(context):
+        return context.emit(Exit(status=0))
+
+    assert finding(bell.controller.variant(rest=leave), bell.start, Patient) == ""
+    assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
+
+
+def test_the_environment_is_checked_before_an_instant_command(finding):
+    class Strict(Visitor):
+        instant = (bell.Ring,)
+
+        def check(self, model):
+            assert model.phase != "ringing", "it rings"
+
+    assert "it rings" in finding(bell.controller, bell.start, Strict, faults=0)
+
+
+def test_a_queued_command_belongs_to_the_state_that_requested_it(finding):
+    """Knock waits for Ring's key, so it is sent only in the next state."""
+
+    class Knock(Command):
+        order_key = "door"
+
+    class Ring(Knock): ...
+
+    class Wait(Command): ...
+
+    chart = bell.CHART.replace("{pressed: x", "{knock_done: x, pressed: x").replace(
+        "final: rung", ""
+    )
+    chart = chart.replace(
+        "reconcile:", "  - {trigger: knock_done, source: rung, dest: quiet, why: x}\nreconcile:"
+    )
+    chart += "ignored: [{trigger: knock_done, source: elsewhere, why: x}]"
+    functions = {
+        **{kind.__name__: kind for kind in (Knock, Ring, Wait, bell.Pressed)},
+        "count": lambda context: context.ask(Ring(), Knock()),
+        "ring": bell.rest,
+        "rest": lambda context: context.ask(Wait(), every=60),
+    }
+    controller = Controller(parse(chart, "bell.yaml"), functions=functions)
+    assert "requested while ringing, ends rung" in finding(controller, bell.start, Visitor)

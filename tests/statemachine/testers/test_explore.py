@@ -1,0 +1,114 @@
+"""`explore` tries all that it claims to try, and says how far it got."""
+
+from collections import deque
+from types import SimpleNamespace
+
+import pytest
+
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.exploration import explore
+from tests.statemachine.testers.bell import Pressed, controller, count, rest, ring, start
+
+
+def explored(variant=controller, **options):
+    return explore(variant, start, [Pressed()], lambda bell: bell.phase != "ringing", **options)
+
+
+def test_a_complete_search_states_its_bounds():
+    result = explored(faults=0)
+    assert result
+    assert str(result).splitlines() == [
+        "Complete: no error in 3 states (at most 0 faults).",
+        "Transition never taken: pressed in ringing, rung (bell.yaml:10)",
+        "Outcomes never seen: ring_failed, ring_unknown",
+    ]
+
+
+def test_states_that_were_never_reached_are_named():
+    result = explore(controller, start)
+    assert result.unreached == ("ringing", "rung")
+    assert "Never reached: ringing, rung." in str(result)
+
+
+def test_an_incomplete_search_does_not_pass():
+    polling = controller.variant(rest=lambda context: context.wake_by(context.now + 1))
+    result = explored(polling, max_states=100)
+    assert (bool(result), result.complete, result.counterexample) == (False, False, None)
+    assert str(result).startswith("Incomplete: no error in 100 states")
+    assert "in the first 5 s" in str(result := explored(polling, seconds=5, max_states=100))
+    assert result
+
+
+def test_a_crash_between_a_save_and_its_command_is_tried():
+    forgetful = controller.variant(count=lambda context: ring(count(context)), ring=rest)
+    assert explored(forgetful, faults=0)
+    found = explored(forgetful, seconds=0).counterexample
+    assert len(found.steps) == 3
+    assert "crashes after the save" in found.steps[1]
+    assert str(found.error) == "waits forever while ringing"
+
+
+def test_a_controller_that_polls_forever_is_found_beyond_the_time_limit():
+    stuck = controller.variant(ring=lambda context: context.wake_by(context.now + 1))
+    assert "does not settle: still ringing" in str(explored(stuck, seconds=2))
+
+
+@pytest.mark.parametrize("faults", [0, 1, 2])
+def test_each_fault_can_repeat_a_command_once(faults):
+    counts = set()
+
+    class Door(Environment):
+        rings = 0
+
+        def carry_out(self, _command):
+            self.rings += 1
+            counts.add(self.rings)
+
+    assert explored(environment=Door, faults=faults)
+    assert max(counts) == faults + 1
+
+
+def test_a_command_can_take_effect_after_its_retry():
+    class Door(Environment):
+        finished = False
+
+        def carry_out(self, _command):
+            assert not self.finished
+
+        def check(self, bell):
+            self.finished = bell.phase == "rung"
+
+    found = explored(environment=Door).counterexample
+    assert "the earlier Ring() takes effect after all" in found.steps[-1]
+
+
+def test_every_order_is_tried_even_if_only_a_nested_object_differs():
+    orders = set()
+
+    class Letters(Environment):
+        def __init__(self):
+            self.nested = SimpleNamespace(letters=deque())
+
+        a = happens(times=2)(lambda self: self.nested.letters.append("a"))
+        b = happens(times=2)(lambda self: self.nested.letters.append("b"))
+
+        def check(self, _bell):
+            orders.add("".join(self.nested.letters))
+
+    assert explored(environment=Letters, faults=0)
+    assert {one for one in orders if len(one) == 4} == {
+        "aabb",
+        "abab",
+        "abba",
+        "baab",
+        "baba",
+        "bbaa",
+    }
+
+
+def test_an_unsaved_field_that_is_changed_in_place_is_reported():
+    impure = controller.variant(
+        count=lambda context: context.update(unsaved=[]),
+        rest=lambda context: context.model.unsaved.append(1) or context,
+    )
+    assert "in place" in str(explored(impure, faults=0).counterexample.error)

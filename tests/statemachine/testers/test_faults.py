@@ -1,0 +1,142 @@
+"""Every tester injects the same faults, and reports what it has not reached."""
+
+import unittest
+
+import pytest
+from hypothesis import settings
+from hypothesis.stateful import run_state_machine_as_test
+from hypothesis.strategies import just
+
+from etcdmesos.simulation.accidents import DiskFull, Fault, MessagesLost
+from etcdmesos.simulation.judging import Fact
+from etcdmesos.simulation.trial import Trial, oracle, simulate
+from etcdmesos.statemachine.exploration import explore
+from etcdmesos.statemachine.testing import faulty_world
+from tests.statemachine.testers import bell
+from tests.statemachine.testers.bell import Visitor
+
+pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
+
+
+class House(Trial):
+    controller, start, make_environment = bell.controller, staticmethod(bell.start), Visitor
+    machines = ("door",)
+
+
+def test_a_save_can_take_effect_without_a_confirmation(finding):
+    class Disk(Visitor):
+        written = False
+
+        def record_saved(self, _record):
+            self.written = True
+
+        def save_failed(self):
+            assert not self.written, "written but not confirmed"
+
+        def check(self, _model=None):
+            self.written = False
+
+        process_started = check
+
+    assert "written but not confirmed" in finding(bell.controller, bell.start, Disk)
+
+
+def test_a_restart_can_take_minutes(finding):
+    def start(record, now):
+        if record and record.state == "ringing":
+            assert round(now - record.fields["presses"]) not in (300, 301), "five minutes later"
+        return bell.start(record, now)
+
+    timed = bell.controller.variant(count=lambda context: context.update(presses=int(context.now)))
+    assert "five minutes later" in finding(timed, start, Visitor)
+
+
+def test_each_tester_reports_what_it_never_reached(defaults, caplog):
+    class Wired(Visitor):
+        local = (bell.Ring,)
+
+    class WiredHouse(House):
+        make_environment = Wired
+
+    world = faulty_world(bell.controller, bell.start, environment=Wired)
+    world.TestCase.settings = settings(defaults, max_examples=5)
+    assert world.TestCase().run(unittest.TestResult()).wasSuccessful()
+    explored = explore(bell.controller, bell.start, environment=Wired)
+    simulated = simulate(WiredHouse, range(30))
+    for result in (world, explored, simulated):
+        assert result.coverage.transitions == ["pressed in ringing, rung (bell.yaml:10)"]
+        assert result.coverage.outcomes == ["ring_unknown"]
+    assert caplog.messages == [
+        f"{tester} has not tested all of bell:\n"
+        "Transition never taken: pressed in ringing, rung (bell.yaml:10)\n"
+        "Outcomes never seen: ring_unknown"
+        for tester in ("faulty_world", "explore", "simulate")
+    ]
+
+
+def test_a_test_that_reaches_everything_logs_nothing(caplog):
+    assert explore(bell.controller, bell.start, [bell.Pressed()] * 2)
+    assert caplog.messages == []
+
+
+def test_simulate_reports_unused_oracles_and_skipped_faults(caplog):
+    class Flooded(Fact): ...
+
+    class Flood(Fault):
+        def available(self, _world):
+            return False
+
+    class Dry(House):
+        faults = (Flood, DiskFull)
+
+        @oracle("The cellar is dry.", Flooded)
+        def stays_dry(self, _fact):
+            yield "wet"
+
+        @oracle("The house stands.", Fact)
+        def stands(self, _fact):
+            return True
+
+    coverage = simulate(Dry, range(20)).coverage
+    assert (coverage.oracles, coverage.faults) == (["stays_dry"], ["Flood"])
+    assert "never ran: stays_dry\nFaults that were always skipped: Flood" in caplog.text
+
+
+def start_once(record, now):
+    assert record is None, "restarted"
+    return bell.start(record, now)
+
+
+@pytest.mark.parametrize(
+    ("accidents", "missing"),
+    [((), ["ring_failed", "ring_unknown"]), ((DiskFull,), ["ring_unknown"]), ((MessagesLost,), [])],
+)
+def test_a_trial_gets_only_the_faults_of_its_accidents(accidents, missing):
+    class Sheltered(House):
+        faults, start = accidents, staticmethod(start_once)
+
+    assert simulate(Sheltered, range(50)).coverage.outcomes == missing
+
+
+def test_a_world_without_the_crash_rules_never_restarts(defaults):
+    class Immortal(faulty_world(bell.controller, start_once, [just(bell.Pressed())])):
+        the_process_is_killed = the_process_dies_after_a_save = None
+
+    run_state_machine_as_test(Immortal, settings=settings(defaults, max_examples=10))
+
+
+def test_each_short_run_starts_with_the_defaults_of_a_subclass():
+    counts = []
+
+    class Counting(faulty_world(bell.controller, bell.start)):
+        rings = 0
+
+        def answer(self, command):
+            self.rings += 1
+            counts.append(self.rings)
+            return super().answer(command)
+
+    world = Counting()
+    world.short_runs(seed=0, events=[bell.Pressed()])
+    assert counts.count(1) > 1
+    assert (world.rings, world.state, world.record) == (0, "quiet", None)

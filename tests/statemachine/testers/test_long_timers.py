@@ -1,0 +1,125 @@
+"""The testers reach a timer that is a month away, and inject faults into the work that follows."""
+
+import math
+
+import pytest
+
+from etcdmesos.simulation.accidents import PowerLost
+from etcdmesos.simulation.judging import Violation
+from etcdmesos.simulation.trial import Trial, oracle, simulate
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.exploration import explore
+from etcdmesos.statemachine.step import TimerFired
+from tests.statemachine.testers.renewal import DAY, MONTH, controller, next_serial, renew, start
+
+SEEDS = range(20)
+NEVER_RETRIES = controller.variant(
+    next_serial=lambda context: renew(next_serial(context)), renew=lambda context: context
+)
+
+
+def valid(certificate):
+    return certificate.phase == "valid"
+
+
+class Renewals(Trial):
+    controller, start = controller, staticmethod(start)
+    machines = ("ca",)
+
+    def begin(self):
+        self.issued_at = {0: 0.0}
+
+    def carry_out(self, command):
+        self.issued_at.setdefault(command.serial, self.clock.now)
+
+    @oracle("The certificate never expires.")
+    def never_expires(self, _fact):
+        return self.clock.now < max(self.issued_at.values()) + 40 * DAY
+
+    def settled(self):
+        return valid(self.model)
+
+
+def trial(**attributes):
+    return type("Variant", (Renewals,), attributes)
+
+
+class Busy(Environment):
+    client_connects = happens(times=math.inf)(lambda _: None)
+
+
+@pytest.mark.parametrize(
+    "attributes",
+    [
+        {},
+        {"controller": controller.variant(sleep=lambda c: c.wake_by(c.now + DAY))},
+        {"make_environment": Busy},
+    ],
+    ids=["monthly timer", "daily timer", "endless outside events"],
+)
+def test_a_correct_controller_renews_in_every_run(attributes):
+    for seed in SEEDS:
+        world = trial(**attributes)(seed)
+        world.go()
+        assert world.model.serial >= 3
+
+
+def test_renewals_get_every_outcome():
+    idle = simulate(Renewals, SEEDS)
+    assert (idle, idle.coverage.transitions, idle.coverage.outcomes) == ((), [], [])
+
+
+def test_a_forgotten_wake_by_is_reported_without_an_oracle():
+    forgetful = controller.variant(sleep=lambda context: context)
+    with pytest.raises(Violation, match=r"while valid, Renew\(serial=1\) .* `wake_by`"):
+        simulate(trial(controller=forgetful, never_expires=None), [0])
+
+
+def test_a_controller_that_gets_regular_events_needs_no_timer():
+    class Ticking(Renewals):
+        controller = controller.variant(sleep=lambda context: context)
+
+        def begin(self):
+            super().begin()
+            self.tick()
+
+        def tick(self):
+            self.hear(TimerFired())
+            self.clock.call_after(DAY, self.tick)
+
+    Ticking().go()
+
+
+def test_an_oracle_sees_a_timer_that_is_too_late():
+    late = controller.variant(sleep=lambda context: context.wake_by(2 * context.model.renew_at))
+    with pytest.raises(Violation, match="never_expires"):
+        simulate(trial(controller=late), [0])
+
+
+@pytest.mark.parametrize("faults", [Trial.faults, [PowerLost]], ids=["all", "only timed"])
+def test_simulate_finds_a_bug_that_needs_a_fault_during_a_renewal(faults):
+    simulate(trial(controller=NEVER_RETRIES, faults=()), range(3))
+    with pytest.raises(Violation, match="it_settles: renewing"):
+        simulate(trial(controller=NEVER_RETRIES, faults=faults), SEEDS)
+
+
+def test_idle_time_counts_towards_settles_within():
+    def renewed_twice(world):
+        return world.model.serial >= 2
+
+    with pytest.raises(Violation, match=r"its timer fires in .* `settles_within`"):
+        simulate(trial(settled=renewed_twice), SEEDS)
+    assert not simulate(trial(settled=renewed_twice, settles_within=3 * MONTH), SEEDS)
+
+
+def test_explore_tries_faults_early_although_the_timer_repeats():
+    result = explore(NEVER_RETRIES, start, settled=valid)
+    assert str(result.counterexample.error) == "waits forever while renewing"
+    assert result.states < 1000
+
+
+def test_explore_passes_a_correct_controller_within_a_time_limit():
+    assert "Set `seconds`" in str(explore(controller, start, settled=valid, max_states=50))
+    result = explore(controller, start, settled=valid, seconds=12 * MONTH)
+    assert result
+    assert not str(result.coverage)

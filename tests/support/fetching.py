@@ -1,0 +1,59 @@
+"""Servers and programs that tests download into `.cache/`, and what happens if one is missing."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from functools import cache
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+
+PROJECT = Path(__file__).resolve().parents[2]
+
+
+def missing_server(reason: str) -> NoReturn:
+    """Skip the test.  In CI it fails instead, so that a broken download cannot hide tests."""
+    if os.environ.get("CI", "").lower() not in ("", "0", "false"):
+        pytest.fail(f"{reason} (outside CI, this test is skipped)", pytrace=False)
+    pytest.skip(reason)
+
+
+@cache
+def _run(script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, PROJECT / "packaging" / script, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def fetched(script: str, *arguments: str, otherwise=missing_server) -> Path:
+    """The folder that this script of `packaging/` fills.  Each process tries it once.  If it
+    fails, `otherwise` is called with the reason."""
+    done = _run(script, *arguments)
+    if done.returncode or not done.stdout:
+        otherwise((done.stderr.splitlines() or [f"{script} failed"])[-1])
+    return Path(done.stdout.strip())
+
+
+def server_folder(name: str) -> Path:
+    """The folder of ZooKeeper, Swift or promtool.  ETCD_MESOS_TEST_<NAME> can name another one."""
+    given = os.environ.get(f"ETCD_MESOS_TEST_{name.upper()}")
+    return Path(given) if given else fetched("fetch_for_tests.py", name)
+
+
+def released_executables() -> Path:
+    """Those of the first release.  They cannot be built in a clone without history."""
+    return fetched("fetch_for_tests.py", "released", otherwise=pytest.skip)
+
+
+def locked_versions() -> list[str]:
+    """Return the lines of a constraints file with which pip installs the locked dependencies."""
+    lock = (PROJECT / "requirements.lock").read_text()
+    return re.findall(r"^[a-z0-9-]+==[^\\\n]*", lock, re.MULTILINE)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for mark in item.iter_markers("requires"):
+        mark.args[0]()

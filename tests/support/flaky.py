@@ -1,0 +1,150 @@
+"""A test marked `real` that fails by a timeout is run once more, alone, after all others.
+
+If it passes then, the summary lists it as flaky, and what its first failure printed and logged is
+kept in `.cache/flaky/`.  A failed assertion is never retried, and more than `MOST` flaky tests fail
+the run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.waiting import TimedOut
+
+MOST = 3
+TIMEOUTS = (TimedOut, TimeoutError, subprocess.TimeoutExpired, queue.Empty)
+LOG_FILES = ("*.log", "log", "stdout", "stderr")
+TIMED_OUT = "timed out"
+"""The outcome of a report until the second run has decided between "flaky" and "failed"."""
+
+
+def is_timeout(error):
+    """Whether a timeout led to `error`, and no assertion failed before or after it."""
+    found = False
+    while error is not None:
+        failed = isinstance(error, pytest.fail.Exception)
+        if isinstance(error, TIMEOUTS) or (failed and "from pytest-timeout" in str(error)):
+            found = True
+        elif failed or isinstance(error, AssertionError):
+            return False
+        error = error.__cause__ or error.__context__
+    return found
+
+
+def folder_of(config, test):
+    """Where the first failure of `test` is kept."""
+    return config.rootpath / ".cache" / "flaky" / re.sub(r"[^\w.]+", "-", test)[-200:]
+
+
+class KeepTimeouts:
+    """In each process that runs tests."""
+
+    # The outermost wrapper, so that the report has what the others add to a failure.
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self, item, call):
+        report = yield
+        real = item.get_closest_marker("real")
+        if real and report.failed and call.excinfo and is_timeout(call.excinfo.value):
+            report.outcome = TIMED_OUT
+            folder = folder_of(item.config, item.nodeid) / report.when
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(parents=True)
+            sections = (f"--- {title}\n{text}" for title, text in report.sections)
+            text = "\n".join((report.longreprtext, *sections))
+            (folder / "output.txt").write_text(text, "utf-8", "replace")
+            if written := (item.funcargs or {}).get("tmp_path"):
+                _copy_logs(written, folder / "logs")
+        return report
+
+
+def _copy_logs(source: Path, target: Path) -> None:
+    """Now, as pytest deletes `source` when the run passes.  Files may vanish meanwhile."""
+    with contextlib.suppress(OSError):
+        for path in source.rglob("*"):
+            if any(map(path.match, LOG_FILES)) and path.is_file():
+                copy = target / path.relative_to(source)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(path, copy)
+
+
+class RunAgain:
+    """In the process that reports."""
+
+    def __init__(self, config):
+        self.config = config
+        self.terminal = config.pluginmanager.getplugin("terminalreporter")
+        self.timed_out, self.failed, self.flaky = {}, set(), []
+
+    def pytest_runtest_logreport(self, report):
+        if report.outcome == TIMED_OUT:
+            self.timed_out.setdefault(report.nodeid, report)
+        elif report.failed:
+            self.failed.add(report.nodeid)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_report_teststatus(self, report):
+        return {TIMED_OUT: ("", "", ""), "flaky": ("flaky", "", "")}.get(report.outcome)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self, session):
+        """A run that was interrupted retries nothing, and its timeouts are failures."""
+        try:
+            result = yield
+            # One more than MOST decides the run: a broken product must not take hours to fail.
+            for test in [one for one in self.timed_out if one not in self.failed][: MOST + 1]:
+                self.run_alone(self.timed_out[test])
+        finally:
+            for test, report in self.timed_out.items():
+                report.outcome = "flaky" if test in self.flaky else "failed"
+                self.config.hook.pytest_runtest_logreport(report=report)
+        if len(self.flaky) > MOST:
+            session.testsfailed += 1
+        return result
+
+    def run_alone(self, report):
+        self.terminal.ensure_newline()
+        self.terminal.write_line(f"timed out, running it again alone: {report.nodeid}")
+        self.terminal.flush()
+        done = subprocess.run(
+            [sys.executable, "-m", "pytest", "-q", "-m", "", "--no-retry", report.nodeid],
+            cwd=self.config.rootpath,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+            check=False,
+        )
+        if done.returncode == 0:
+            self.flaky.append(report.nodeid)
+        else:
+            report.sections.append(("It failed again when run alone", done.stdout))
+
+    def pytest_terminal_summary(self):
+        if self.flaky:
+            self.terminal.section("flaky: timed out, then passed alone", yellow=True)
+        for test in self.flaky:
+            self.terminal.write_line(f"FLAKY {test}: see {folder_of(self.config, test)}")
+        if len(self.flaky) > MOST:
+            self.terminal.write_line(f"more than {MOST} flaky tests fail the run", red=True)
+
+
+def pytest_addoption(parser):
+    parser.addoption(
+        "--no-retry", action="store_true", help="do not run a test again that failed by a timeout"
+    )
+
+
+def pytest_sessionstart(session):
+    config = session.config
+    if config.getoption("no_retry"):
+        return
+    config.pluginmanager.register(KeepTimeouts())
+    if not hasattr(config, "workerinput"):
+        config.pluginmanager.register(RunAgain(config))

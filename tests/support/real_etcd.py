@@ -1,0 +1,237 @@
+"""Real etcd processes for tests: on free loopback ports, in a folder given, killed exactly by id.
+
+The binaries lie in `.cache/etcd/<version>/` (`make etcd` puts them there);
+ETCD_MESOS_TEST_ETCD names another folder of that form.  Nothing here is used by the package.
+"""
+
+from __future__ import annotations
+
+import http.client
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.etcd.members import MemberHealth
+from tests.support.fetching import PROJECT, fetched, missing_server
+from tests.support.free_ports import free_port
+from tests.support.waiting import LIMIT, TimedOut, until
+
+_OWN_FOLDER = os.environ.get("ETCD_MESOS_TEST_ETCD")
+STORE = Path(_OWN_FOLDER or PROJECT / ".cache" / "etcd")
+VERSIONS = tuple((STORE / version).resolve().name for version in ("3.4.23", "3.5.30"))
+"""These are links to later patch releases once Debian has replaced them."""
+PATIENCE = 30.0
+"""Seconds that one answer may take, where its time is not the question."""
+
+
+def timeouts(seconds: float) -> tuple[str, str]:
+    """Flags that make etcdctl give up after `seconds`, instead of 2 s and 5 s."""
+    return f"--dial-timeout={seconds:g}s", f"--command-timeout={seconds:g}s"
+
+
+PATIENT = timeouts(PATIENCE)
+
+
+def binary(version: str, name: str = "etcd") -> Path:
+    """The real `name` (etcd, etcdctl, from 3.5 etcdutl).  See `fetching.py` for a missing one."""
+    path = STORE / version / name
+    if not path.exists() and not _OWN_FOLDER:
+        fetched("fetch_etcd.py", "--no-substitute", version)
+    if not path.exists():
+        missing_server(f"{path} does not exist")
+    return path
+
+
+def of_make_run() -> str:
+    """The `version` for the etcd that `make run` uses, which may be a substitute."""
+    return "default" if (STORE / "default").exists() else VERSIONS[-1]
+
+
+def etcdctl(version: str, endpoints: str, *arguments: str, user: str = "") -> str:
+    """What etcdctl prints, `user` being name:password; fails the test when etcdctl does."""
+    command = [str(binary(version, "etcdctl")), f"--endpoints={endpoints}", *PATIENT, *arguments]
+    ended = subprocess.run(
+        [*command, *([f"--user={user}"] if user else [])],
+        capture_output=True,
+        text=True,
+        env={"ETCDCTL_API": "3"},
+        timeout=LIMIT,
+    )
+    if ended.returncode:
+        failure = TimedOut if "context deadline exceeded" in ended.stderr else pytest.fail.Exception
+        raise failure(f"etcdctl {arguments[0]}: {ended.stderr}")
+    return ended.stdout
+
+
+def enable_users(version: str, endpoints: str, root: str, *flags: str) -> None:
+    """From here on etcd answers users alone; `root`, name:password, may do everything.  `flags` are
+    for etcdctl."""
+    name = root.partition(":")[0]
+    for words in (f"user add {root}", f"role add {name}", f"user grant-role {name} {name}"):
+        etcdctl(version, endpoints, *flags, *words.split())
+    etcdctl(version, endpoints, *flags, "auth", "enable")
+
+
+def wait_until_idle(client_url: str) -> None:
+    """Wait until the only member of a cluster has nothing more to apply.
+
+    etcd acknowledges a write before its status shows the entry as applied.  A new cluster also
+    writes its version to the log, which can be seconds after it starts to serve.
+    """
+    gateway = Gateway(client_url, PATIENCE)
+
+    def applied_all() -> bool:
+        status = gateway.status()
+        return status.applied_index == status.commit_index
+
+    until(gateway.cluster_version, "etcd has a cluster version", ignoring=(GatewayError,))
+    until(applied_all, "etcd has applied every committed entry")
+
+
+class EtcdProcess:
+    """One member: its URLs, its data directory, and the process while it runs."""
+
+    def __init__(self, version: str, name: str, folder: Path) -> None:
+        self.name = name
+        self.version = version
+        self.folder = folder / name
+        self.client_url = f"http://127.0.0.1:{free_port()}"
+        self.peer_url = f"http://127.0.0.1:{free_port()}"
+        self.listen_peer_url = ""
+        """Set if peers connect through a relay."""
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def start(
+        self, initial_cluster: str, *, state: str = "new", options: tuple[str, ...] = ()
+    ) -> None:
+        """Start the process; returns before it serves."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        # setpriv asks the kernel to kill etcd if the test's process dies without clean-up.
+        command = [
+            *("setpriv", "--pdeathsig", "KILL", str(binary(self.version))),
+            *("--name", self.name, "--data-dir", str(self.folder / "data")),
+            *("--listen-client-urls", self.client_url, "--advertise-client-urls", self.client_url),
+            *("--listen-peer-urls", self.listen_peer_url or self.peer_url),
+            *("--initial-advertise-peer-urls", self.peer_url),
+            *("--initial-cluster", initial_cluster, "--initial-cluster-state", state),
+            *("--logger", "zap", "--log-level", "warn", "--bcrypt-cost", "4", *options),
+        ]
+        with open(self.folder / "log", "ab") as log:
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def signal(self, number: signal.Signals) -> None:
+        """SIGSTOP returns once all threads stand still; until then some may answer."""
+        assert self.process is not None
+        self.process.send_signal(number)
+        if number == signal.SIGSTOP:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def kill(self) -> None:
+        """End the process, whatever state it is in; the data stays."""
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    @property
+    def running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    def serves_peers(self) -> bool:
+        """Whether it answers other members, which it does before it serves clients.
+
+        A new member asks those of the others that listen, one after the other and for up to a
+        second each.  Members started at the same moment, each asking before it answers, lose that
+        second once or more; started as soon as the one before answers, they lose nothing.
+        """
+        host = self.peer_url.removeprefix("http://")
+        with closing(http.client.HTTPConnection(host, timeout=0.5)) as connection:
+            try:
+                connection.request("GET", "/members")
+                return connection.getresponse().status == 200
+            except (OSError, http.client.HTTPException):
+                return False
+
+    def status(self) -> MemberHealth:
+        """Waits for a slow member.  Raises GatewayError, which says why there was no answer."""
+        return Gateway(self.client_url, PATIENCE).status()
+
+    def leader(self) -> str:
+        """The leader it knows, "" if none or if it does not answer."""
+        try:
+            return self.status().leader
+        except GatewayError:
+            return ""
+
+    def member_id(self) -> str:
+        return self.status().member_id
+
+    def log(self) -> str:
+        """ "" before it was started."""
+        path = self.folder / "log"
+        return path.read_text(errors="replace") if path.exists() else ""
+
+
+class EtcdCluster:
+    """Some members of one cluster.  The options go to every etcd."""
+
+    def __init__(self, version: str, folder: Path, *options: str) -> None:
+        self.version = version
+        self.folder = folder
+        self.options = options
+        self.members: list[EtcdProcess] = []
+
+    def new_member(self) -> EtcdProcess:
+        return EtcdProcess(self.version, f"m{len(self.members)}", self.folder)
+
+    def start(self, size: int) -> None:
+        """Bootstrap; returns when every member knows a leader."""
+        for _ in range(size):
+            self.members.append(self.new_member())
+        initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
+        for member in self.members:
+            member.start(initial, options=self.options)
+            until(member.serves_peers, f"{member.name} answers its peers")
+        for member in self.members:
+            until(member.leader, f"{member.name} serves: {member.log()[-500:]}")
+
+    def add_learner(self) -> EtcdProcess:
+        """A new member, added as a learner and started; returns when it knows a leader."""
+        new = self.new_member()
+        Gateway(self.members[0].client_url, PATIENCE).add_learner([new.peer_url])
+        self.members.append(new)
+        initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
+        new.start(initial, state="existing", options=self.options)
+        until(new.leader, f"{new.name} serves: {new.log()[-500:]}")
+        return new
+
+    def leading(self) -> EtcdProcess:
+        """The member that leads, by the word of the first that answers."""
+        ids = {m.member_id(): m for m in self.members if m.process}
+        return ids[next(leader for m in ids.values() if (leader := m.leader()))]
+
+    def close(self) -> None:
+        """Kill every member and remove the data."""
+        for member in self.members:
+            member.kill()
+            # Shown only for a test that fails.
+            print(f"{member.name} said at last:", *member.log().splitlines()[-10:], sep="\n")
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+@contextmanager
+def etcd_cluster(version: str, size: int, folder: Path, *options: str) -> Iterator[EtcdCluster]:
+    """A running cluster; whatever is left of it at the end is killed."""
+    cluster = EtcdCluster(version, folder, *options)
+    try:
+        cluster.start(size)
+        yield cluster
+    finally:
+        cluster.close()

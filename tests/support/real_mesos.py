@@ -1,0 +1,84 @@
+"""A real Apache Mesos for tests: one master, any number of agents, each to be broken alone.
+
+    with mesos(tmp_path, agents=3, master={"agent_ping_timeout": "1secs"}) as real:
+        real.master.address             # 127.0.0.1:PORT
+        real.agents[0].kill()           # -9; its executors live
+        real.agents[0].start()          # … and are taken back
+        real.restart_master()           # it forgets its agents, unless registry=replicated_log
+
+`.cache/mesos/` holds it (`make mesos` puts it there); ETCD_MESOS_TEST_MESOS names another folder.
+Where it can't run, tests that ask for it are skipped.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.local_mesos.apache import ApacheMesos
+from tests.support.fetching import PROJECT, missing_server
+from tests.support.free_ports import block_of_ports, free_port
+
+LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", PROJECT / ".cache" / "mesos"))
+
+
+def here() -> bool:
+    """Whether it was fetched."""
+    return (LIBRARY / "libmesos.so").exists()
+
+
+def require() -> None:
+    """End the test unless Apache Mesos is here."""
+    if here():
+        return
+    if platform.machine() != "x86_64":
+        pytest.skip("Apache Mesos is available only for x86-64")
+    missing_server("Apache Mesos is not here; `make mesos` fetches it, or says why it can't run")
+
+
+needed = pytest.mark.requires.with_args(require)
+"""For tests and parameters; `mesos` skips by itself."""
+
+
+@contextmanager
+def mesos(
+    folder: Path,
+    *,
+    agents: int = 3,
+    master: Mapping[str, str] | None = None,
+    agent: Mapping[str, str] | None = None,
+    of_agent: Mapping[int, Mapping[str, str]] | None = None,
+) -> Iterator[ApacheMesos]:
+    """Running when it is handed out; whatever is left of it at the end is killed.
+
+    `master` and `agent` are flags as mesos-master and mesos-agent take them, `of_agent` those of
+    single agents, from 0.  Agent n is 127.0.0.(11+n), in rack r0 or r1, and offers 100 ports.
+    """
+    require()
+    quick = {"allocation_interval": "100ms"}
+    with block_of_ports() as first:
+        address = f"127.0.0.1:{free_port()}"
+        real = ApacheMesos(LIBRARY, folder, address, quick | dict(master or {}))
+        for n in range(agents):
+            ports = f"[{first + 100 * n}-{first + 100 * n + 99}]"
+            flags = {
+                "attributes": f"rack:r{(n + 1) % 2};node:n{n + 1}",
+                "resources": f"cpus:4;mem:4096;disk:8192;ports:{ports}",
+                "registration_backoff_factor": "100ms",
+                **(agent or {}),
+                **(of_agent or {}).get(n, {}),
+            }
+            real.add_agent(f"127.0.0.{11 + n}:{free_port()}", flags)
+        try:
+            real.start()
+            yield real
+        finally:
+            real.stop()
+            # Shown only for a test that fails.
+            for one in (real.master, *real.agents):
+                print(f"{one.folder.name} said at last:", *one.log().splitlines()[-30:], sep="\n")

@@ -1,0 +1,133 @@
+"""`make screenshots`: writes docs/dashboard.png and the `status` example in README.md.
+
+It runs a real cluster with backups and a client, and switches off the leader's machine.  The
+example shows the cluster during that incident, and the picture shows it after the repair.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import math
+import re
+import socket
+import sys
+import tempfile
+import textwrap
+import threading
+import time
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from tests.end_to_end.commands import run
+from tests.end_to_end.json_api import put
+from tests.end_to_end.stand import BIN, get, local, until
+from tests.support.browser import browser
+from tests.support.fetching import PROJECT
+
+README = PROJECT / "README.md"
+PICTURE = PROJECT / "docs" / "dashboard.png"
+BEGIN, END = "<!-- status: written by make screenshots -->", "<!-- end of status -->"
+FLAGS = ("-cluster-name=demo", "-backup-interval=90s")
+CALM_SECONDS = 75
+"""Before and after the incident, so that the graphs have something to show."""
+WIDTH = 1440
+VISIBLE_TEXT = """
+    const texts = document.createTreeWalker(document.querySelector("main"), NodeFilter.SHOW_TEXT);
+    const found = [];
+    while (texts.nextNode()) {
+      const { data, parentElement } = texts.currentNode;
+      if (parentElement.getBoundingClientRect().top < innerHeight) found.push(data);
+    }
+    return found.join(" ");
+"""
+
+
+def main(etcd: str) -> None:
+    with_example(README.read_text(), "")  # fail early if the markers are missing
+    print("Running a cluster and one incident.  This takes about four minutes.", flush=True)
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        flags = (*FLAGS, f"-etcd-bin={etcd}", f"-backup-url=file://{folder}/backups")
+        with local(folder, *flags) as daemon:
+            control = daemon.wait_for("control of Mesos: ")
+            admin = daemon.wait_for("dashboard: http://").partition("/")[0]
+            with client(admin):
+                time.sleep(CALM_SECONDS)
+                example = lose_the_leader(admin, control)
+                time.sleep(CALM_SECONDS)
+                shown = photograph(admin, folder)
+        for private in (name, str(PROJECT), socket.gethostname()):
+            if re.search(rf"(?<!\w){re.escape(private)}(?!\w)", f"{example} {shown}"):
+                sys.exit(f"nothing was written: the output shows {private}, from this machine")
+        PICTURE.write_bytes((folder / PICTURE.name).read_bytes())
+    README.write_text(with_example(README.read_text(), example))
+    print(f"Wrote docs/dashboard.png ({PICTURE.stat().st_size // 1000} kB) and README.md.")
+
+
+def with_example(readme: str, output: str) -> str:
+    before, _, rest = readme.partition(BEGIN)
+    _, found, after = rest.partition(END)
+    if not found:
+        sys.exit(f"README.md has no place for the example: add the lines {BEGIN} and {END}")
+    block = textwrap.indent(f"$ etcd-mesos-ctl status\n{output.rstrip()}", "    ")
+    return f"{before}{BEGIN}\n\n{block}\n\n{END}{after}"
+
+
+def status(admin: str) -> dict[str, Any]:
+    return json.loads(get(admin, "/v1/status")[1])
+
+
+@contextmanager
+def client(admin: str) -> Iterator[None]:
+    """Writes to a follower, at a rate that rises and falls."""
+    url = next(one["client_url"] for one in status(admin)["members"] if not one["leader"])
+    stopped = threading.Event()
+
+    def write() -> None:
+        for number in itertools.count():
+            if stopped.wait(1 / (40 + 12 * math.sin(time.monotonic() / 20))):
+                return
+            with suppress(OSError):
+                put(url, f"/services/{number % 500}", "x" * 400, seconds=2)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        thread.join()
+
+
+def lose_the_leader(admin: str, control: str) -> str:
+    """Returns after the repair, with what `status` printed during the incident."""
+    host = next(one["host"] for one in status(admin)["members"] if one["leader"])
+    body = json.dumps({"agent": host}).encode()
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    direct.open(f"{control}/control/agent/gone", body).close()
+    until(lambda: status(admin)["verdict"]["state"] == "at_risk", "the loss is noticed", 1)
+    time.sleep(15)
+    printed = run(BIN / "etcd-mesos-ctl", f"-admin={admin}", "status")
+    until(lambda: status(admin)["verdict"]["state"] == "healthy", "the member is replaced", 1)
+    return printed.replace(f" {socket.gethostname()} (", " localhost (")  # the scheduler's host
+
+
+def photograph(admin: str, folder: Path) -> str:
+    """Saves the page, down to its incidents, in `folder`.  Returns the text in the picture."""
+    with browser(folder / "profile") as window:
+        window.look(width=WIDTH)
+        window.open(f"http://{admin}/")
+        for selector in (".incident", ".graph canvas", ".restore path"):
+            window.wait("document.querySelector(arguments[0])", selector)
+        bottom = "return document.getElementById('incidents').getBoundingClientRect().bottom"
+        window.look(width=WIDTH, height=round(window.run(bottom)) + 10)
+        window.picture(folder / PICTURE.name, whole=False)
+        return window.run(VISIBLE_TEXT)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

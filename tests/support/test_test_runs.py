@@ -1,0 +1,237 @@
+"""How a test run selects, skips, retries and shares out tests, shown on a small copy of it."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support import parallel, suites
+
+TESTS = Path(__file__).parents[1]
+SETTINGS = """
+[pytest]
+pythonpath = .
+markers = real
+tmp_path_retention_policy = failed
+"""
+HEADER = """
+import queue, socket, subprocess, time
+from pathlib import Path
+import pytest
+from tests.support.waiting import TimedOut, until
+
+def first_run(name):
+    with open("runs", "a") as runs:
+        print(name, file=runs)
+    return Path("runs").read_text().split().count(name) == 1
+"""
+GIB = 2**30
+
+
+def run(project, files, *flags, **environment):
+    """Run pytest on `files`, which maps paths below tests/ to their text."""
+    (project / "tests" / "end_to_end").mkdir(parents=True, exist_ok=True)
+    (project / "pytest.ini").write_text(SETTINGS)
+    for file in (TESTS / "conftest.py", parallel.RUN_TIMES):
+        shutil.copy(file, project / "tests")
+    ignore = shutil.ignore_patterns("test_*", "__pycache__")
+    shutil.copytree(TESTS / "support", project / "tests/support", ignore=ignore, dirs_exist_ok=True)
+    for name, text in files.items():
+        (project / "tests" / name).write_text(HEADER + text)
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", "-ra", *flags],
+        cwd=project,
+        env={"PATH": os.environ["PATH"], "TMPDIR": str(project), **environment},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def fails_once(name, statement, mark="real"):
+    return f"""
+@pytest.mark.{mark}
+def test_{name}(tmp_path):
+    if first_run("{name}"):
+        print("printed in the first run")
+        (tmp_path / "etcd.log").write_text("logged in the first run")
+        {statement}
+"""
+
+
+def runs(project):
+    return (project / "runs").read_text().split()
+
+
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_a_timeout_is_retried_last_and_listed_as_flaky(tmp_path, workers):
+    """The run passes, and what the first failure printed and logged is kept."""
+    tests = fails_once("slow", "raise TimedOut('no leader')") + fails_once("other", "pass")
+    done = run(tmp_path, {"test_it.py": tests}, "-n", workers)
+    assert done.returncode == 0, done.stdout
+    assert runs(tmp_path) == ["slow", "other", "slow"]
+    assert "1 passed, 1 flaky" in done.stdout
+    [kept] = (tmp_path / ".cache" / "flaky").iterdir()
+    assert f"FLAKY tests/test_it.py::test_slow: see {kept}" in done.stdout
+    output = (kept / "call" / "output.txt").read_text()
+    assert "TimedOut: no leader" in output
+    assert "--- Captured stdout call\nprinted in the first run" in output
+    assert (kept / "call" / "logs" / "etcd.log").read_text() == "logged in the first run"
+
+
+@pytest.mark.parametrize(("count", "status"), [(3, 0), (4, 1)])
+def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
+    """Each of them has another kind of timeout."""
+    kinds = [
+        fails_once("whole", "time.sleep(60)", "real\n@pytest.mark.timeout(5, func_only=True)"),
+        fails_once("process", "subprocess.run(['sleep', '60'], timeout=0.01)"),
+        fails_once("socket", "raise OSError('no answer') from TimeoutError()"),
+        fails_once("queue", "queue.Queue().get(timeout=0.01)"),
+    ]
+    done = run(tmp_path, {"test_it.py": "".join(kinds[:count])})
+    assert done.returncode == status, done.stdout
+    assert done.stdout.count("FLAKY ") == count
+    assert ("more than 3 flaky tests fail the run" in done.stdout) == bool(status)
+
+
+def test_other_failures_are_never_retried(tmp_path):
+    """Nor is a failed assertion whose clean-up times out, or a test without real processes."""
+    tests = (
+        fails_once("assertion", "assert 1 == 2")
+        + fails_once("fail", "pytest.fail('wrong')")
+        + fails_once("error", "raise KeyError")
+        + fails_once("finally", "try: assert 1 == 2\n        finally: raise TimedOut")
+        + fails_once("teardown", "assert 1 == 2", "real\n@pytest.mark.usefixtures('hangs')")
+        + fails_once("pure", "raise TimedOut", "usefixtures('tmp_path')")
+        + "@pytest.fixture\ndef hangs():\n    yield\n    raise TimedOut\n"
+    )
+    done = run(tmp_path, {"test_it.py": tests}, "-n", "1")
+    assert done.returncode == 1
+    assert runs(tmp_path) == ["assertion", "fail", "error", "finally", "teardown", "pure"]
+    assert "6 failed, 1 error" in done.stdout
+
+
+def test_a_second_timeout_fails_the_run(tmp_path):
+    """Both failures are shown."""
+    test = "@pytest.mark.real\ndef test_it():\n    raise TimedOut(f'first: {first_run(\"it\")}')\n"
+    done = run(tmp_path, {"test_it.py": test}, "-n", "1")
+    assert done.returncode == 1
+    assert runs(tmp_path) == ["it", "it"]
+    assert "TimedOut: first: True" in done.stdout
+    assert "TimedOut: first: False" in done.stdout
+    assert "FAILED tests/test_it.py::test_it" in done.stdout
+
+
+def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
+    tests = fails_once("slow", "raise TimedOut") + fails_once("wrong", "assert 1 == 2")
+    done = run(tmp_path, {"test_it.py": tests}, "-x")
+    assert done.returncode == 1
+    assert runs(tmp_path) == ["slow", "wrong"]
+    assert "2 failed" in done.stdout
+
+
+def test_clusters_under_load_take_turns(tmp_path):
+    tests = """
+import tests.end_to_end.load
+
+def test_it(worker_id):
+    first_run(worker_id)
+"""
+    files = {f"end_to_end/test_{number}.py": tests for number in range(6)}
+    done = run(tmp_path, {**files, "end_to_end/load.py": ""}, "-n4")
+    assert done.returncode == 0, done.stdout
+    assert runs(tmp_path) == runs(tmp_path)[:1] * 6
+
+
+def test_half_of_the_workers_run_clusters(tmp_path):
+    """Of three workers, two."""
+    test = """
+@pytest.mark.parametrize("number", range(8))
+def test_it(number, worker_id):
+    first_run(worker_id)
+"""
+    files = {"end_to_end/test_clusters.py": test, "test_light.py": "def test_it(): pass"}
+    done = run(tmp_path, files, "-n", "3")
+    assert "9 passed" in done.stdout
+    assert len(set(runs(tmp_path))) == 2
+
+
+@pytest.mark.parametrize(
+    ("cores", "memory", "workers"),
+    [(1, 8 * GIB, 3), (2, 8 * GIB, 5), (8, 4 * GIB, 4), (64, 256 * GIB, 15), (1, GIB // 2, 1)],
+)
+def test_workers_follow_from_cores_and_memory(cores, memory, workers):
+    assert parallel.workers_for(cores, memory) == workers
+
+
+def test_the_limits_of_a_container_count(tmp_path):
+    whole = parallel.machine(tmp_path)
+    (tmp_path / "cpu.max").write_text("max 100000\n")
+    (tmp_path / "memory.max").write_text("max\n")
+    assert parallel.machine(tmp_path) == whole
+    (tmp_path / "cpu.max").write_text("50000 100000\n")
+    (tmp_path / "memory.max").write_text("1000000\n")
+    assert parallel.machine(tmp_path) == (1, 1000000)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("--suite=core -n1 -x", ["core"]),
+        ("--suite=rest", ["other"]),
+        ("", ["core", "other"]),
+        ("--suite=core -k other", ["other"]),
+        ("--suite=core -n1 -m real", ["other"]),
+        ("--suite=core tests", ["core", "other"]),
+    ],
+)
+def test_each_test_is_in_one_suite_and_can_be_named(tmp_path, flags, expected):
+    files = {
+        "end_to_end/test_lifecycle.py": "def test_it(): first_run('core')",
+        "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
+    }
+    done = run(tmp_path, files, *flags.split())
+    assert (done.returncode, runs(tmp_path)) == (0, expected), done.stdout
+    assert done.stdout.endswith(f"{suites.THE_REST}\n") == (expected == ["core"])
+
+
+@pytest.mark.parametrize("flags", ["", "--suite=rest", "-m real", "-k test_it", "tests"])
+def test_no_suite_includes_the_applications(tmp_path, flags):
+    (tmp_path / "tests" / "apps").mkdir(parents=True)
+    files = {
+        "apps/test_events.py": "@pytest.mark.real\ndef test_it(): first_run('apps')",
+        "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
+    }
+    done = run(tmp_path, files, *flags.split())
+    assert (done.returncode, runs(tmp_path)) == (0, ["other"]), done.stdout
+
+
+def test_the_core_suite_names_existing_tests():
+    assert [pattern for pattern in suites.CORE if not any(TESTS.glob(pattern))] == []
+
+
+@pytest.mark.parametrize(("ci", "summary"), [("", "1 passed, 2 skipped"), ("true", "2 failed")])
+def test_a_server_that_cannot_be_fetched_fails_only_in_ci(tmp_path, ci, summary):
+    """This machine has no apt, and only one of the two etcd versions."""
+    shutil.copytree(TESTS.parent / "packaging", tmp_path / "packaging")
+    (tmp_path / ".cache/etcd/3.5.30").mkdir(parents=True)
+    (tmp_path / ".cache/etcd/3.5.30/etcd").touch()
+    tests = """
+from tests import real_etcd, real_zookeeper
+
+@pytest.mark.parametrize("version", real_etcd.VERSIONS)
+def test_etcd(version):
+    real_etcd.binary(version)
+
+def test_zookeeper():
+    real_zookeeper.program()
+"""
+    done = run(tmp_path, {"test_it.py": tests}, "tests", PATH="/nonexistent", CI=ci)
+    assert (done.returncode, summary in done.stdout) == (int(bool(ci)), True), done.stdout
+    assert "3.4.23 comes from Debian's packages only, and there is no apt-get" in done.stdout
+    assert "zookeeper: there is no apt-get" in done.stdout
