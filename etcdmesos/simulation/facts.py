@@ -1,6 +1,6 @@
-"""What happened in a simulated world, as the oracles see it: frozen values, nothing else.
+"""Facts are immutable descriptions of what has happened in a simulated world.
 
-A trace of facts is all an oracle needs, so each is tested on traces written by hand.
+An oracle needs nothing but a sequence of facts, so its tests need no world.
 """
 
 from __future__ import annotations
@@ -68,22 +68,22 @@ __all__ = [
 ]
 
 NAMESAKE = "namesake-1"
-"""The member of another framework that has the same name as ours."""
+"""The name of a member of another framework that has the same framework name."""
 
 
-# The scheduler.  `process` numbers scheduler processes from 1 on; a restart is another one.
+# The scheduler.  `process` numbers its processes from 1, and each restart gets a new number.
 
 
 @frozen(kw_only=True)
 class SchedulerStarted(Fact):
-    """A scheduler process begins, knowing nothing."""
+    """A new scheduler process has started."""
 
     process: int
 
 
 @frozen(kw_only=True)
 class Stepped(Fact):
-    """The controller took an event in; nothing of the step is saved or released yet."""
+    """The controller has processed an event.  Nothing is saved or sent yet."""
 
     process: int
     event: Event
@@ -94,7 +94,7 @@ class Stepped(Fact):
 
 @frozen(kw_only=True)
 class Released(Fact):
-    """A command left for the outside."""
+    """A scheduler has sent a command."""
 
     process: int
     command: Command
@@ -111,7 +111,7 @@ class Stored(Fact):
 
 @frozen(kw_only=True)
 class Obeyed(Fact):
-    """The Mesos master carries a call out, whoever let go of it, and whenever."""
+    """The Mesos master executes a call, which may be delayed or come from a former scheduler."""
 
     framework_id: str
     command: Command
@@ -119,14 +119,14 @@ class Obeyed(Fact):
 
 @frozen(kw_only=True)
 class Erased(Fact):
-    """There is no record any more."""
+    """A scheduler has deleted the record."""
 
     process: int
 
 
 @frozen(kw_only=True)
 class RecordReplaced(Fact):
-    """A fault has put an earlier record in the place of the saved one, or none."""
+    """A fault has replaced the saved record with an earlier one, or has deleted it."""
 
     record: Record | None
 
@@ -154,29 +154,29 @@ class EtcdStarted(Fact):
     again: bool = False
     """This executor has started an etcd before."""
     held: bool = False
-    """The executor's disk said that its member is held when it asked for this etcd."""
+    """The executor's saved state had the member as held when it started this etcd."""
     forced: bool = False
-    """With `--force-new-cluster`."""
+    """etcd runs with `--force-new-cluster`."""
     founds: bool = False
-    """With no data, as a member of a new cluster."""
+    """etcd has no data, and bootstraps a new cluster."""
     cluster_id: str = ""
-    """Of the data it starts on, "" without any."""
+    """The cluster ID in the data directory, or "" if that is empty."""
     voters: int = 0
-    """How many the data it starts on list."""
+    """The number of voters that the data directory lists."""
 
 
 @frozen(kw_only=True)
 class OrderHeard(Fact):
-    """An executor has heard an order that is meant for it."""
+    """An executor has received a scheduler's command for its task."""
 
     executor: str
     epoch: int
     epoch_seen: int
     """The highest epoch on this executor's disk before that."""
     recorded: bool
-    """The order changed what is on that disk."""
+    """The command has changed the executor's saved state."""
     certifies: bool = False
-    """It brings a certificate, for which a member with TLS waits before it starts."""
+    """The command delivers a certificate, which a member with TLS needs before it starts."""
 
 
 @frozen(kw_only=True)
@@ -187,23 +187,23 @@ class DataMoved(Fact):
     source: str
     target: str
     content: object
-    """What lies in it: the same for the same bytes."""
+    """A fingerprint of the directory, which is equal for equal contents."""
 
 
 @frozen(kw_only=True)
 class DataRestored(Fact):
-    """A snapshot was restored where a member's data was, as another cluster's."""
+    """An executor has restored a snapshot as the data directory of a new cluster."""
 
     path: str
-    """With its host."""
+    """The directory, as "host:path"."""
     generation: int
     token: str
     sha256: str
-    """Of the snapshot."""
+    """The snapshot's checksum."""
     revision: int
-    """In the snapshot."""
+    """The snapshot's revision."""
     bump: int
-    """By how much revisions went up."""
+    """The amount by which the restore has raised the revision."""
     keys: frozenset[str]
 
 
@@ -212,7 +212,7 @@ class DataRemoved(Fact):
     """An executor removed a data directory that was set aside."""
 
     path: str
-    """With its host."""
+    """The directory, as "host:path"."""
 
 
 @frozen(kw_only=True)
@@ -220,16 +220,16 @@ class SandboxCollected(Fact):
     """An agent deleted the sandbox of an executor that has ended."""
 
     path: str
-    """With its host."""
+    """The sandbox, as "host:path"."""
 
 
 @frozen(kw_only=True)
 class ClusterForced(Fact):
-    """`--force-new-cluster` was run beside an executor's etcd."""
+    """An executor has run a separate etcd with `--force-new-cluster`."""
 
     path: str
     own: bool
-    """On a member's data, and on no copy."""
+    """It ran on the member's own data instead of a copy."""
 
 
 @frozen(kw_only=True)
@@ -238,7 +238,7 @@ class Committed(Fact):
 
     token: str
     by_hand: bool
-    """People have changed member lists in this world."""
+    """An operator has changed a member list directly in etcd at some time in this world."""
 
 
 @frozen(kw_only=True)
@@ -247,28 +247,28 @@ class EtcdEnded(Fact):
 
     executor: str
     removed: bool = False
-    """It said that it was removed from its cluster."""
+    """etcd logged that it was removed from its cluster."""
 
 
 @frozen(kw_only=True)
 class EndedByKill(Fact):
-    """An executor begins to end its task because Mesos told it so."""
+    """An executor begins to stop its task because it has received a KILL from Mesos."""
 
     executor: str
 
 
 @frozen(kw_only=True)
 class UpdateSent(Fact):
-    """An executor said how its task is."""
+    """An executor has sent a status update."""
 
     executor: str
     task_id: str
     state: str
     terminal: bool
     serving: bool
-    """Whether its etcd was a voter that knew a leader, at this moment or shortly before."""
+    """Whether the executor has ever seen its etcd as a voter that knows a leader."""
     failing: bool = False
-    """It said that its etcd keeps failing, for another reason than a full disk."""
+    """The update says that etcd keeps failing, for a reason other than a full disk."""
 
 
 @frozen(kw_only=True)
@@ -287,21 +287,21 @@ class MembersChanged(Fact):
     kind: str
     """add, promote or remove."""
     member: str
-    """Its id, as etcd prints it."""
+    """The member's ID, in hexadecimal."""
     learner: bool
     """Whether it was added or removed as a learner."""
     by_hand: bool
-    """Somebody else than a scheduler asked for it."""
+    """An operator requested the change directly from etcd."""
     listed: int
-    """How many members are listed now, those that were added by hand left out."""
+    """The number of members now, without those that were added by hand."""
 
 
 @frozen(kw_only=True)
 class LearnerCaughtUp(Fact):
-    """A learner has, for the first time, as much of what is committed as etcd wants of a voter."""
+    """For the first time, a learner has enough of the log for etcd to allow its promotion."""
 
     member: str
-    """Its id."""
+    """The member's ID."""
 
 
 # Clients
@@ -309,13 +309,13 @@ class LearnerCaughtUp(Fact):
 
 @frozen(kw_only=True)
 class WriteAcknowledged(Fact):
-    """etcd told a client that its write is done."""
+    """etcd has acknowledged a client's write."""
 
     key: str
     token: str
     revision: int = 0
     index: int = 0
-    """raft's, of its entry; 0: not known."""
+    """The raft index of its entry, or 0 if that is unknown."""
     cluster: str = ""
     """The id of the cluster that committed it."""
     at: float = 0.0
@@ -340,11 +340,11 @@ class Copy:
     keys: frozenset[str]
     reachable: bool = True
     away: float = 0.0
-    """For how many seconds faults have kept it unreachable, until now or a moment ago."""
+    """The seconds for which faults have kept it unreachable, until now or a moment ago."""
     longest_away: float = 0.0
     """The longest such time in this world."""
     destroyed: bool = False
-    """It would still exist if the product had not deleted it, or let its task end."""
+    """The copy is gone only because the product deleted it, or let its task exit."""
     member: str = ""
     """The name of the member, if this is its own data and nothing else."""
 
@@ -370,10 +370,10 @@ class ClusterBegan(Fact):
     cluster: str
     keys: frozenset[str]
     seeded: bool = True
-    """It was restored from a snapshot; otherwise it was bootstrapped empty."""
+    """The cluster was restored from a snapshot, and not bootstrapped empty."""
     from_backup: bool = False
     census: Census
-    """Taken when the scheduler ordered its seed."""
+    """The copies that existed when the scheduler sent the seed command."""
 
 
 @frozen(kw_only=True)
@@ -383,9 +383,9 @@ class CopyDestroyed(Fact):
     copy: Copy
     volume: bool = False
     in_use: bool = True
-    """Its member is listed, in a cluster that has not been replaced."""
+    """The copy's member is listed, in a cluster that has not been replaced."""
     needed: bool = True
-    """It is in use, and the other members with data are no quorum."""
+    """The copy is in use, and the other members with data are not a quorum."""
     others: tuple[Copy, ...] = ()
     """The copies that are left, also those of former members."""
 
@@ -405,7 +405,7 @@ class DataAtRest(Fact):
 
     cluster: str
     keys: frozenset[str] | None
-    """What the newest cluster that has a leader holds; None when none has one."""
+    """The keys of the newest cluster that has a leader, or None if no cluster has one."""
     census: Census
 
 
@@ -427,53 +427,54 @@ class DamagedDataDestroyed(Fact):
     """The product has destroyed a data directory with a wrong value, or let Mesos delete it."""
 
     member: str
-    """Its id."""
+    """The member's ID."""
     now: float
 
 
-# Where backups lie
+# The backup target
 
 
 @frozen(kw_only=True)
 class BackupCounts(Fact):
-    """A manifest was written: from now on the backup counts."""
+    """A backup's manifest was written, so schedulers treat the backup as verified from now on."""
 
     manifest: Manifest
     sound: bool
-    """What lies beside it is what it says."""
+    """The stored snapshot matches the manifest."""
     revision: int = 0
-    """In the snapshot, of which it was taken."""
+    """The revision that the snapshot really has."""
     learner: bool = False
-    """It was taken of a learner."""
+    """The snapshot was taken from a learner."""
     damaged: str = ""
-    """The id of the member that it was taken of, if the snapshot has a wrong value."""
+    """The ID of the source member if the snapshot has a wrong value, otherwise ""."""
     comparable: bool = False
     """Since before the snapshot, nothing has kept the scheduler from comparing that member with a
     sound majority."""
     now: float = 0.0
     calm_since: float = 0.0
-    """Since then, nothing has given the follower of the change log a reason to request one."""
+    """The last time at which the change log follower had a reason to request a backup."""
 
 
 @frozen(kw_only=True)
 class BackupFound(Fact):
-    """A backup lay there before the world began: it counts, and is whole."""
+    """An intact, verified backup was already at the target when the world started."""
 
     manifest: Manifest
 
 
 @frozen(kw_only=True)
 class BackupRemoved(Fact):
-    """A backup, or a snapshot that never counted, goes."""
+    """A backup, or an upload without a manifest, is deleted."""
 
     name: str
     age: float
-    """Seconds."""
+    """The backup's age in seconds."""
     counted: bool
+    """The backup had a manifest."""
     abandoned: bool
-    """It was given up on the way, and is none of the old ones."""
+    """The scheduler has abandoned the backup.  Otherwise, retention deletes it."""
     left: tuple[Manifest, ...]
-    """Of all that count and were sound when they began to."""
+    """The remaining backups that were intact when their manifest was written."""
 
 
 # The change log.  Times are the world's.
@@ -485,15 +486,15 @@ class SegmentArrived(Fact):
 
     backup: str
     backup_cluster: str
-    """The id of the cluster that the backup is of; "" if it does not count any more."""
+    """The backup's cluster ID, or "" if its manifest is gone."""
     cluster: str
     written: Mapping[int, str]
-    """Its keys, by revision."""
+    """The segment's keys, by revision."""
     committed: Mapping[int, str]
     """What the cluster really wrote at those revisions."""
     now: float = 0.0
     calm_since: float = 0.0
-    """Since then, nothing has given the follower a reason to store a segment early."""
+    """The last time at which the change log follower had a reason to store a segment early."""
 
 
 @frozen(kw_only=True)
@@ -502,7 +503,7 @@ class SegmentsRemoved(Fact):
 
     folder: str
     lost: tuple[str, ...]
-    """The keys that the newest backup can be extended with only as long as the folder exists."""
+    """The keys that can no longer be restored on top of the newest backup."""
 
 
 @frozen(kw_only=True)
@@ -523,7 +524,7 @@ class MomentBuilt(Fact):
     begun_at: Mapping[str, float] = {}
     """When a client sent each of its keys."""
     delivered_at: Mapping[str, float] = {}
-    """By key, when a watch last handed it to a scheduler."""
+    """The time at which a watch last delivered each key to a scheduler."""
     closed: bool = False
     """The restore says that no write is missing, as the cluster was closed."""
     late: frozenset[str] = frozenset()
@@ -534,7 +535,7 @@ class MomentBuilt(Fact):
 
 @frozen(kw_only=True)
 class ReopenForced(Fact):
-    """The operator orders `reopen -force`, which may leave the closed mark at the target."""
+    """The operator runs `reopen -force`, which may leave the closed mark at the target."""
 
 
 @frozen(kw_only=True)
@@ -550,7 +551,7 @@ class LogAtRest(Fact):
     healed_at: float = 0.0
 
 
-# The end
+# Availability, and the end of a run
 
 
 @frozen(kw_only=True)
@@ -619,7 +620,7 @@ class HeadlineRead(Fact):
     writable: bool
     """Whether clients really can write."""
     lasted: float
-    """For how many seconds that has been so while this scheduler ran."""
+    """The seconds for which `writable` has not changed while this scheduler ran."""
     can_probe: bool
     """The scheduler is active, knows the members, and has access to etcd."""
     record_outdated: bool = False
@@ -632,19 +633,19 @@ class Settled(Fact):
 
     now: float
     model: Model | None
-    """The controller's, None when no scheduler runs."""
+    """The controller's model, or None if no scheduler runs."""
     alive: frozenset[str]
     """Tasks that really run, by id."""
     keys: frozenset[str] | None
-    """What the serving cluster holds; None when none serves."""
+    """The keys of the serving cluster, or None if no cluster serves."""
     lost_majority: bool
-    """Whether faults ended, for good, a majority of the voters that etcd really lists."""
+    """Whether faults have permanently stopped a majority of the voters that etcd really lists."""
     voters: int | None = None
     """How many voters etcd really lists; None when it is not known."""
     listed: int | None = None
-    """How many members of any kind."""
+    """The number of members that etcd really lists, including learners."""
     data: Mapping[str, object] = {}
-    """What lies in every data directory, by host and path."""
+    """A fingerprint of every data directory, by "host:path"."""
     namesake: bool = False
     """Whether another framework of the same name had tasks."""
     rebuildable: bool = False
@@ -654,15 +655,15 @@ class Settled(Fact):
     sound: bool = True
     """Whether a member that runs has data that can be read."""
     operator: bool = True
-    """Whether people answer when they are waited for."""
+    """Whether an operator responds when the scheduler waits for one."""
     restorable: bool = False
-    """Whether a backup that is whole lies where it can be read."""
+    """Whether an intact backup can be read."""
     restored_on_demand: bool = False
-    """Whether people order a restore when they are waited for."""
+    """Whether the operator requests a restore when the scheduler waits for that."""
     leaders: int = 1
-    """How many schedulers take themselves for the one that may act."""
+    """The number of schedulers that consider themselves active."""
     unsaid: tuple[str, ...] = ()
-    """Executors whose agent has not heard how their task is."""
+    """Executors whose last status update has not reached their agent."""
     never_joined: frozenset[str] = frozenset()
     """External members that were invited, and whose disks never held any data."""
     damaged: tuple[str, ...] = ()
@@ -675,11 +676,11 @@ class Settled(Fact):
 
 @frozen(kw_only=True)
 class Uninstalled(Fact):
-    """The scheduler was started to uninstall the cluster, with nothing in its way, and is done."""
+    """A scheduler has had time to uninstall the cluster without any faults."""
 
     on_record: bool
-    """Whether it is not done after all."""
+    """Whether the record is left, which means that the uninstall has not finished."""
     alive: frozenset[str]
     """Tasks that really run, by id."""
     reserved: tuple[str, ...]
-    """Agents with a reservation or a volume that could have been given back."""
+    """Agents with a reservation or a volume that could have been released."""

@@ -1,8 +1,7 @@
-"""How worlds are judged: by oracles, which look at facts and say what is wrong.  None is defined
-here.
+"""Passes the facts of a simulated world to its oracles, which are defined elsewhere.
 
-What is raised when the simulation is used wrongly, or has gone wrong itself, stands here, too: such
-things are no outcomes inside a simulated world, which are values.
+This module also has the exceptions that end a run.  Ordinary failures inside a world are values,
+not exceptions.
 """
 
 from __future__ import annotations
@@ -25,10 +24,10 @@ class Violation(EtcdMesosError):
     """An invariant was broken in the simulation."""
 
     def __init__(self, invariant: Any, oracle: str, detail: str) -> None:
-        """`invariant` is its text, or a value that has this as `quote`."""
+        """Build the message.  `invariant` is a text, or an object with that text as `quote`."""
         quote = getattr(invariant, "quote", invariant)
-        which = f"{oracle}: " if invariant is quote else f"{invariant} ({oracle}): "
-        super().__init__(f"{which}{detail}\n  the invariant: {quote}")
+        prefix = f"{oracle}: " if invariant is quote else f"{invariant} ({oracle}): "
+        super().__init__(f"{prefix}{detail}\n  the invariant: {quote}")
         self.invariant = invariant
         self.oracle = oracle
         self.detail = detail
@@ -39,7 +38,7 @@ class Violation(EtcdMesosError):
 
 
 class ImpossibleWorld(EtcdMesosError):
-    """The simulated world is in a state that the real one can't be in, or was asked to be."""
+    """The simulated world is in, or was asked to enter, a state that cannot occur in reality."""
 
 
 class Runaway(EtcdMesosError):
@@ -48,7 +47,7 @@ class Runaway(EtcdMesosError):
 
 @frozen(kw_only=True)
 class Fact:
-    """Base of all that happens in a world, as oracles see it."""
+    """The base class of everything that oracles can observe in a world."""
 
 
 Verdict = Iterable[str] | str | bool | None
@@ -57,7 +56,7 @@ Verdict = Iterable[str] | str | bool | None
 
 @frozen
 class Oracle:
-    """A function of (books, fact) that checks one invariant."""
+    """A function of (ledger, fact) that checks one invariant."""
 
     name: str
     invariant: Any
@@ -73,9 +72,9 @@ class Oracle:
         if inspect.iscoroutinefunction(self.judge) or inspect.isasyncgenfunction(self.judge):
             raise TypeError(f"oracle {self.name} is async and would never run; use a plain def")
 
-    def complaints(self, books: Books, fact: Fact) -> Iterator[str]:
+    def complaints(self, ledger: Books, fact: Fact) -> Iterator[str]:
         """Yield a message for each violation that the function yields or returns."""
-        verdict: Any = self.judge(books, fact)
+        verdict: Any = self.judge(ledger, fact)
         if hasattr(verdict, "__iter__") and not isinstance(verdict, str):
             verdict = yield from verdict  # a generator can also return a verdict
         if verdict is None or verdict is True or verdict == "":
@@ -87,41 +86,43 @@ class Oracle:
 
 
 class Books(Protocol):
-    """What oracles remember."""
+    """The history that oracles compare new facts with."""
 
     checks: dict[str, int]
-    """How often each oracle judged."""
+    """The number of facts that each oracle has checked."""
 
     def hear(self, fact: Any, /) -> None:
-        """Remember what was told, before the oracles judge."""
+        """Note what a process has learned from `fact`.  This runs before the oracles."""
         ...
 
     def note(self, fact: Any, /) -> None:
-        """Remember what was done, after that."""
+        """Note the effects of `fact`.  This runs after the oracles."""
         ...
 
 
 class Judge:
     """Shows facts to the oracles of one world."""
 
-    def __init__(self, books: Books, oracles: Iterable[Oracle]) -> None:
-        self._books = books
+    def __init__(self, ledger: Books, oracles: Iterable[Oracle]) -> None:
+        self._ledger = ledger
         self._oracles = list(oracles)
         self._by_kind: dict[type[Fact], list[Oracle]] = {}
         """A cache of the oracles that receive each class of facts."""
-        books.checks.update((oracle.name, 0) for oracle in self._oracles)
+        ledger.checks.update((oracle.name, 0) for oracle in self._oracles)
 
     def see(self, fact: Fact) -> None:
-        """Raises Violation, quoting the invariant, if an oracle finds fault with the fact."""
-        books, checks, kind = self._books, self._books.checks, type(fact)
+        """Run the oracles on `fact` and add it to the ledger.  Raises Violation."""
+        ledger = self._ledger
+        checks = self._ledger.checks
+        kind = type(fact)
         if kind not in self._by_kind:
             self._by_kind[kind] = [o for o in self._oracles if issubclass(kind, o.kinds or Fact)]
-        books.hear(fact)
+        ledger.hear(fact)
         for oracle in self._by_kind[kind]:
             checks[oracle.name] += 1
-            for detail in oracle.complaints(books, fact):
+            for detail in oracle.complaints(ledger, fact):
                 raise Violation(oracle.invariant, oracle.name, detail)
-        books.note(fact)
+        ledger.note(fact)
 
 
 def not_run(checks: Mapping[str, int]) -> list[str]:

@@ -32,36 +32,42 @@ class ClientWatch:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._seen: object = None
-        self._since = 0.0
+        self._conditions: object = None
+        self._unchanged_since = 0.0
         self._commit_indexes: dict[int, int] = {}
         """The highest commit index of each cluster, by its ID."""
         world.clock.call_after(LOOKS_EVERY, self._tick)
 
     def _tick(self) -> None:
-        world, scheduler = self._world, self._world.scheduler
+        """Report the status headline, whether clients can write, and for how long that has held."""
+        world = self._world
+        scheduler = self._world.scheduler
         world.clock.call_after(LOOKS_EVERY, self._tick)
         model = scheduler.model
         if model is None or scheduler.paused:
-            self._seen = None
+            self._conditions = None
             return
-        committing = [one for one in world.etcd.processes if self.commits(one)]
+        committing = [process for process in world.etcd.processes if self.commits(process)]
         writable = self._writable(committing)
-        users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
-        can_probe = _knows_members(model) and (world.has_etcd_user or not users)
-        # A new term or process shows an outage that was over between two looks.
+        auth_enabled = any(
+            process.serving_peers and process.raft.state.users for process in world.etcd.processes
+        )
+        can_probe = _knows_members(model) and (world.has_etcd_user or not auth_enabled)
+        # A new term or process reveals an outage that began and ended between two polls.
         quorums = [(leader.raft.term, self.voters(leader)) for leader in committing]
-        # A new cluster has committed a write, even if it has failed again before this look.
+        # A new cluster has committed a write, even if it has failed again before this poll.
         cluster_id = world.books.durable and world.books.durable.cluster_id
-        seen = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
+        conditions = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
         quorum_came_and_went = self._update_commit_indexes() and not committing
-        if seen != self._seen or quorum_came_and_went:
-            self._seen, self._since = seen, world.clock.now
+        if conditions != self._conditions or quorum_came_and_went:
+            self._conditions = conditions
+            self._unchanged_since = world.clock.now
         if writable is not None:
-            said, lasted = availability(model, scheduler.now), world.clock.now - self._since
+            headline = availability(model, scheduler.now)
+            lasted = world.clock.now - self._unchanged_since
             world.see(
                 HeadlineRead(
-                    said=said,
+                    said=headline,
                     writable=writable,
                     lasted=lasted,
                     can_probe=can_probe,
@@ -81,15 +87,18 @@ class ClientWatch:
         return advanced
 
     def _writable(self, leaders: list[EtcdProcess]) -> bool | None:
-        """None if that depends on the client: on its place in the network, its timeouts, or which
-        of two clusters it knows."""
+        """Return whether clients can write, given the leaders that have a quorum.
+
+        Return None if that depends on the client's place in the network, its timeouts, or which of
+        two clusters it uses.
+        """
         if all(leader.raft.state.alarms for leader in leaders):
             return False
         leader, *others = leaders
         return None if others or self._abandoned(leader) or not self.undisturbed(leader) else True
 
     def _abandoned(self, leader: EtcdProcess) -> bool:
-        """Whether it leads a former cluster or a failed seed, to which no client is sent."""
+        """Return whether `leader` leads a former cluster or a failed seed, which get no clients."""
         record = self._world.books.durable
         if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
             return False
@@ -103,31 +112,34 @@ class ClientWatch:
         return has_quorum(len(self.voters(process)), len(process.raft.state.voters))
 
     def voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
-        """The running voters that the leader is connected to, including itself."""
+        """Return the running voters that the leader is connected to, including itself."""
         return [
-            one
-            for one in leader.world.processes
-            if one.serving_peers
-            and not one.paused
-            and one.cluster_id == leader.cluster_id
-            and one.member_id in leader.raft.state.voters
-            and (one is leader or self._world.network.connected(one.host.name, leader.host.name))
+            peer
+            for peer in leader.world.processes
+            if peer.serving_peers
+            and not peer.paused
+            and peer.cluster_id == leader.cluster_id
+            and peer.member_id in leader.raft.state.voters
+            and (peer is leader or self._world.network.connected(peer.host.name, leader.host.name))
         ]
 
-    def undisturbed(self, leader: EtcdProcess, *parties: str) -> bool:
-        """Return whether no fault slows down the voters, the scheduler and these `parties`."""
+    def undisturbed(self, leader: EtcdProcess, *endpoints: str) -> bool:
+        """Return whether no fault slows down the voters, the scheduler and these `endpoints`."""
         quorum = self.voters(leader)
         fast = all(member.ready and not member.host.disk.impaired for member in quorum)
-        return fast and self.links_work(quorum, *parties)
+        return fast and self.links_work(quorum, *endpoints)
 
-    def links_work(self, members: list[EtcdProcess], *parties: str) -> bool:
-        """Return whether no fault disturbs a link between members, scheduler and `parties`."""
+    def links_work(self, members: list[EtcdProcess], *endpoints: str) -> bool:
+        """Return whether all links between the members, the scheduler and `endpoints` work."""
         network = self._world.network
-        hosts = {self._world.scheduler.host.name, *parties, *(m.host.name for m in members)}
+        hosts = {self._world.scheduler.host.name, *endpoints, *(m.host.name for m in members)}
         return network.fate is None and not any(map(hosts.issuperset, network.impaired()))
 
 
 def _knows_members(model: Model) -> bool:
-    """A member of a new cluster is probed only once it has served, or Mesos has reported on it."""
+    """Return whether the scheduler is active, and knows enough to probe every voter.
+
+    A member of a new cluster is probed only once it has served, or Mesos has reported on it.
+    """
     known = (m.step is Step.VOTER or statuses(model, m) for m in voters(model.record))
     return model.may_change_record and model.record.served and all(known)

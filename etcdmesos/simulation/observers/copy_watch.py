@@ -40,11 +40,11 @@ if TYPE_CHECKING:
 __all__ = ["CopyWatch"]
 
 MOUNT_NOTICED_WITHIN = 30.0
-"""Nothing announces a mount, so a scheduler may act for so many seconds on its last look."""
+"""Nothing announces a mount, so a scheduler may act on outdated information for this long."""
 
 
 @frozen
-class _Stored:
+class _StoredData:
     """A data directory, and where it is or was."""
 
     host: Host
@@ -57,7 +57,7 @@ def _has_wrong_values(data: DataDirectory) -> bool:
     return bool(data.log.base.damage(data.cluster_id))
 
 
-def _readdressed(stored: _Stored) -> bool:
+def _readdressed(stored: _StoredData) -> bool:
     """Return whether the member list in this data has an outdated address for its machine."""
     listed = stored.data.state().members.get(stored.data.member_id)
     return listed is not None and address_of(listed.peer_urls[0])[0] != stored.host.address
@@ -71,16 +71,16 @@ class CopyWatch:
         self._members = members
         self.reach = ReachWatch(world)
         self._clusters: list[int] = []
-        """In the order in which they began."""
+        """The cluster IDs, in the order in which the clusters started."""
         self._announced = -1
-        """The position of the newest one that clients were directed to."""
-        self._choices: dict[str, f.Census] = {}
-        """By the token of a seed, what existed when it was ordered."""
+        """The position of the newest cluster that clients were directed to."""
+        self._census_by_seed: dict[str, f.Census] = {}
+        """The copies that existed when each seed command was first sent, by its token."""
         self._undo = ""
         """The backup that the last seed's scheduler offers as the undo of its rollback."""
         self._uncopyable: set[str] = set()
         """The keys in data that could not be copied since the last request for a rollback."""
-        self._launched: list[str] = []
+        self._launched_tokens: list[str] = []
         """The tokens that tasks were launched with, oldest first."""
         self._abandoned: set[str] = set()
         """The tokens of bootstraps after which a later cluster has begun.  If one of them still
@@ -90,7 +90,7 @@ class CopyWatch:
         self._released: set[str] = set()
         """Sandboxes whose tasks the product has ended, and data that it removes, by path."""
         self._released_volumes: set[str] = set()
-        self._destroyed: list[_Stored] = []
+        self._destroyed: list[_StoredData] = []
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
         self._unnoticed_until: dict[OnDisk, float] = {}
@@ -101,110 +101,124 @@ class CopyWatch:
     # What the product does
 
     def stepped(self, fact: f.Stepped) -> None:
-        """A scheduler has taken an event in."""
+        """Note the losses that a step accepts, its undo backup, and a newly announced cluster."""
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
             self._world.see(f.LossAccepted(request="uninstall"))
-        answers = (one for one in fact.step.commands if isinstance(one, c.AnswerOperator))
-        if any(one.accepted for one in answers):
-            self._accepted(fact.event, serving=fact.before.phase not in ("bootstrapping", "lost"))
+        answers = (
+            command for command in fact.step.commands if isinstance(command, c.AnswerOperator)
+        )
+        if any(answer.accepted for answer in answers):
+            self._on_request_accepted(
+                fact.event, serving=fact.before.phase not in ("bootstrapping", "lost")
+            )
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
             self._undo = reseed.before if reseed is not None else ""
         if self._announced < len(self._clusters) - 1:
-            self._look_at_members(fact)
+            self._detect_announcement(fact)
         if fact.step.model.phase == "healthy":
             self._forgotten_since = math.inf
             self.reach.recovered()
 
-    def _accepted(self, request: Event, *, serving: bool) -> None:
+    def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
+        """Note which data an accepted operator's request allows the product to lose."""
         if isinstance(request, e.ReseedAsked):
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
-            living = request.over_living and serving
+            rollback = request.over_living and serving
             self._uncopyable.clear()
-            self._world.see(f.LossAccepted(request="restore -over-living" if living else "restore"))
+            self._world.see(
+                f.LossAccepted(request="restore -over-living" if rollback else "restore")
+            )
         elif isinstance(request, e.CancelRestoreAsked):
             self._world.see(f.LossAccepted(request="restore -cancel"))
         elif isinstance(request, e.UninstallAsked):
             self._world.see(f.LossAccepted(request="uninstall"))
         elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
             stored = [
-                _Stored(host, path, data)
+                _StoredData(host, path, data)
                 for host in self._world.hosts.all()
                 for path, data in host.disk.everything().items()
                 if isinstance(data, DataDirectory)
             ]
-            # All that lies beside a member's own data directory goes with it.
-            named = "|".join(map(re.escape, request.members))
-            own = (
-                one for one in stored if re.search(rf"(^|/)({named})(-[0-9]+|\.etcd)?$", one.path)
+            # The request also covers the other data in the member's sandbox.
+            name_pattern = "|".join(map(re.escape, request.members))
+            named_copies = (
+                item
+                for item in stored
+                if re.search(rf"(^|/)({name_pattern})(-[0-9]+|\.etcd)?$", item.path)
             )
             folders = set()
-            for copy in own:
+            for copy in named_copies:
                 # The scheduler can neither restart nor read an external member.
                 managed = copy.host.name in self._world.mesos.agents
                 if managed and isinstance(request, e.DeclareDeadAsked):
                     self.reach.declared_dead(copy.host)
                 else:
                     folders.add(sandbox_of(copy.path))
-            self._declared_gone |= {one.data for one in stored if sandbox_of(one.path) in folders}
+            self._declared_gone |= {
+                item.data for item in stored if sandbox_of(item.path) in folders
+            }
 
-    def _look_at_members(self, fact: f.Stepped) -> None:
+    def _detect_announcement(self, fact: f.Stepped) -> None:
         """Ask `/members`, as a client does, whether a newer cluster serves."""
         newer = self._clusters[self._announced + 1 :]
         ready = [p for p in self._world.etcd.processes if p.ready and p.cluster_id in newer]
         if not ready:
             return
-        # The model before the step: only that one is durable, and shown.
+        # Use the model from before the step, because clients see only what has been saved.
         urls = {m["clientURL"] for m in report.members(fact.before, fact.now) if m["serving"]}
         for process in ready:
             position = self._clusters.index(process.cluster_id)
             if process.options.client_url in urls and position > self._announced:
                 self._announced = position
-                cluster, now = hexadecimal(process.cluster_id), self._world.clock.now
+                cluster = hexadecimal(process.cluster_id)
+                now = self._world.clock.now
                 self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
 
     def released(self, command: Command) -> None:
-        """A command has left a scheduler."""
-        order = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
-        if isinstance(order, orders.Seed) and order.token not in self._choices:
+        """Take a census at a seed command, and note released holds and launched tokens."""
+        message = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
+        if isinstance(message, orders.Seed) and message.token not in self._census_by_seed:
             census = self.census()
             if self._undo:
                 undo = self._world.observer.log.saved_with(self._undo)
                 census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
-            logged = tuple(self._with_the_log())
-            self._choices[order.token] = evolve(census, copies=(*census.copies, *logged))
-        if isinstance(order, orders.Release):
+            logged = tuple(self._copies_with_change_log())
+            self._census_by_seed[message.token] = evolve(census, copies=(*census.copies, *logged))
+        if isinstance(message, orders.Release):
             for executor in self._world.executors.running:
                 if (
-                    executor.container.executor_id == order.task_id
+                    executor.container.executor_id == message.task_id
                     and executor.core.model.record.held
                 ):
                     self.reach.restarted(executor.container.host)
         for task in command.tasks if isinstance(command, c.Launch) else ():
-            if (token := MemberSpec.from_json(task.data).token) not in self._launched:
-                self._launched.append(token)
+            if (token := MemberSpec.from_json(task.data).token) not in self._launched_tokens:
+                self._launched_tokens.append(token)
 
     def obeyed(self, command: Command) -> None:
-        """The Mesos master carries out a scheduler's call."""
+        """Note the volumes and sandboxes that a scheduler gives up with this call to the master."""
         if isinstance(command, c.DestroyVolumes):
-            self._released_volumes |= {volume_id(one) for one in command.volumes}
+            self._released_volumes |= {volume_id(volume) for volume in command.volumes}
         elif isinstance(command, c.Kill | c.Shutdown):
             # A member's executor has the id of its task.
-            named = command.task_id if isinstance(command, c.Kill) else command.executor_id
-            containers = (one.container for one in self._world.executors.running)
-            self._released |= {one.sandbox for one in containers if one.executor_id == named}
+            target = command.task_id if isinstance(command, c.Kill) else command.executor_id
+            containers = (executor.container for executor in self._world.executors.running)
+            self._released |= {
+                container.sandbox for container in containers if container.executor_id == target
+            }
 
     def gave_up(self, sandbox: str) -> None:
-        """An executor exits by itself, and not because its agent has dismissed it."""
+        """Note that an executor exits by itself, and not because its agent has shut it down."""
         self._released.add(sandbox)
 
     def removes(self, path: str) -> None:
-        """An executor is about to delete what is at a path."""
+        """Note that an executor is about to delete `path`."""
         self._released.add(path)
 
     def restored(self, token: str, snapshot: Snapshot) -> None:
-        """An executor has made a seed of a snapshot."""
+        """Note whether the seed that an executor has restored comes from a backup."""
         storage = self._world.storage
         if storage is not None and storage.was_sent(snapshot):
             self._from_backups.add(token)
@@ -212,7 +226,7 @@ class CopyWatch:
     # What happens to the data
 
     def applied(self, process: EtcdProcess) -> None:
-        """A member has applied an entry."""
+        """Report a new cluster when one of its members applies the first entry."""
         if process.directory is not None:
             self._created.setdefault(process.directory, self._world.clock.now)
         if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
@@ -220,24 +234,26 @@ class CopyWatch:
         token = process.options.token
         if token in self._abandoned:
             return
-        if token in self._launched:
+        if token in self._launched_tokens:
+            # Earlier tokens that no seed has used belong to abandoned bootstraps.
             self._abandoned.update(
-                set(self._launched[: self._launched.index(token)]) - self._choices.keys()
+                set(self._launched_tokens[: self._launched_tokens.index(token)])
+                - self._census_by_seed.keys()
             )
-        census = self._choices.get(token) or self.census()
+        census = self._census_by_seed.get(token) or self.census()
         self._clusters.append(process.cluster_id)
         self._world.see(
             f.ClusterBegan(
                 cluster=hexadecimal(process.cluster_id),
                 keys=frozenset(process.raft.state.keys),
-                seeded=token in self._choices,
+                seeded=token in self._census_by_seed,
                 from_backup=token in self._from_backups,
                 census=census,
             )
         )
 
     def copy_failed(self, data: OnDisk | None) -> None:
-        """A fault has kept an executor from taking a snapshot of a stopped member's data."""
+        """Note that a fault has prevented a snapshot of a stopped member's data."""
         if isinstance(data, DataDirectory):
             self._uncopyable.update(data.logged_keys())
 
@@ -248,15 +264,15 @@ class CopyWatch:
                 self._unnoticed_until[content] = self._world.clock.now + MOUNT_NOTICED_WITHIN
 
     def agent_gone(self, host: Host) -> None:
-        """The operator has told Mesos that this machine never returns."""
-        self._declared_gone |= {one.data for one in self._on_disks() if one.host is host}
+        """Write off the data on a machine whose agent the operator has marked as gone."""
+        self._declared_gone |= {stored.data for stored in self._on_disks() if stored.host is host}
 
     def forgotten_since(self, time: float) -> None:
-        """A fault has put back the record of that time."""
+        """Note that a fault has rolled the record back to `time`."""
         self._forgotten_since = min(self._forgotten_since, time)
 
     def deleted(self, host: Host, path: str, content: OnDisk) -> None:
-        """Something was deleted from a disk."""
+        """Report a deleted data directory if it was intact and the product caused its deletion."""
         if not isinstance(content, DataDirectory) or not self._intact(content):
             return
         folder = sandbox_of(path)
@@ -265,15 +281,19 @@ class CopyWatch:
         if not host.up or not (volume or self._released & {folder, path}):
             return
         if _has_wrong_values(content):
-            member, now = hexadecimal(content.member_id), self._world.clock.now
+            member = hexadecimal(content.member_id)
+            now = self._world.clock.now
             self._world.see(f.DamagedDataDestroyed(member=member, now=now))
-        stored = _Stored(host, path, content, destroyed=True)
+        stored = _StoredData(host, path, content, destroyed=True)
         in_use = self._in_use(content)
         needed = in_use and not self._others_are_a_quorum(content)
         if in_use and not needed and not volume:
             return
-        former = (self._copy(one) for one in self._on_disks() if not self._in_use(one.data))
-        copy, others = self._copy(stored), (*self._durable_copies(), *(() if in_use else former))
+        former = (
+            self._as_copy(other) for other in self._on_disks() if not self._in_use(other.data)
+        )
+        copy = self._as_copy(stored)
+        others = (*self._durable_copies(), *(() if in_use else former))
         self._destroyed += [stored] if needed else []
         self._world.see(
             f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
@@ -281,19 +301,21 @@ class CopyWatch:
 
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:
         voters = self._members.voters(data.cluster_id)
-        return len(voters & self._of_cluster(data.cluster_id, ()).keys()) >= quorum(len(voters))
+        return len(voters & self._data_by_member(data.cluster_id, ()).keys()) >= quorum(len(voters))
 
     # What exists
 
     def census(self) -> f.Census:
-        """The copies that a new cluster could be made of now."""
+        """Return the copies from which a new cluster could be made now."""
         self.reach.look()
         return f.Census(
-            now=self._world.clock.now, copies=tuple(self._copies()), majority=self._majority()
+            now=self._world.clock.now,
+            copies=tuple(self._copies()),
+            majority=self._intact_majority(),
         )
 
     def served(self) -> tuple[str, frozenset[str] | None]:
-        """The newest cluster that has a leader, and its keys; ("", None) if none has."""
+        """Return the ID and keys of the newest cluster that has a leader, or ("", None)."""
         leaders = [
             p
             for p in self._world.etcd.processes
@@ -307,7 +329,7 @@ class CopyWatch:
     def readable(self) -> Iterator[frozenset[str]]:
         """Yield the keys of each copy that an operator could read, even if no record lists it."""
         yield from (copy.keys for copy in self._durable_copies() if copy.reachable)
-        yield from (self._copy(stored).keys for stored in self._on_disks() if stored.host.up)
+        yield from (self._as_copy(stored).keys for stored in self._on_disks() if stored.host.up)
 
     def can_rebuild(self) -> bool:
         """Return whether a current member's data is on a volume, or held by an executor."""
@@ -317,31 +339,42 @@ class CopyWatch:
         )
         return any("volumes/" in folder or folder in held for folder in folders)
 
-    def _on_disks(self) -> Iterator[_Stored]:
+    def _on_disks(self) -> Iterator[_StoredData]:
+        """Yield the intact data directories on all machines."""
         for host in self._world.hosts.all():
             for path in host.disk.paths:
                 data = host.disk.read(path)
                 if isinstance(data, DataDirectory) and self._intact(data):
-                    yield _Stored(host, path, data)
+                    yield _StoredData(host, path, data)
 
-    def _can_be_found(self, stored: _Stored) -> bool:
-        """Until the cluster is healthy again, a sandbox that the record has forgotten is known only
-        through the executor that runs on it.  Mesos always shows a volume."""
+    def _can_be_found(self, stored: _StoredData) -> bool:
+        """Return whether a scheduler could find this data, although the record may have lost it.
+
+        Until the cluster is healthy again, a forgotten sandbox is known only through the executor
+        that runs in it.  Mesos always shows a volume.
+        """
         if stored.destroyed or self._created.get(stored.data, 0.0) < self._forgotten_since:
             return True
         folder = sandbox_of(stored.path)
         if "volumes/" in folder:
             return True
-        held = any(folder == one.container.sandbox for one in self._world.executors.running)
+        held = any(
+            folder == executor.container.sandbox for executor in self._world.executors.running
+        )
         return held and not self.reach.absence(stored.host.name).lasts
 
     def _intact(self, data: DataDirectory) -> bool:
+        """Return whether the data counts as a copy.
+
+        Unless an etcd has it open, it does not if the operator has written it off or its disk was
+        just mounted.
+        """
         unnoticed = self._world.clock.now < self._unnoticed_until.get(data, 0.0)
         written_off = (unnoticed or data in self._declared_gone) and data.holder is None
         return not data.empty and not data.damaged and not written_off
 
     def _in_use(self, data: DataDirectory) -> bool:
-        """Whether its member is still listed, in a cluster that no newer one has replaced."""
+        """Return whether the data's member is still listed, in a cluster that was not replaced."""
         current = self._clusters[max(self._announced, 0) :]
         return data.cluster_id in current and self._members.lists(data.cluster_id, data.member_id)
 
@@ -349,19 +382,20 @@ class CopyWatch:
         return (copy for copy, _ in self._copies_by_cluster())
 
     def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
+        """Yield the current members' usable data and all backups, each with its cluster ID."""
         for stored in (*self._on_disks(), *self._destroyed):
             sound = not _has_wrong_values(stored.data)
             if sound and self._in_use(stored.data) and self._can_be_found(stored):
-                yield self._copy(stored), stored.data.cluster_id
+                yield self._as_copy(stored), stored.data.cluster_id
         storage = self._world.storage
         if storage is None:
             return
         for name, snapshot in storage.snapshots().items():
             keys = frozenset(snapshot.state.keys)
-            yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
+            yield self._copy_at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
     def _durable_copies(self) -> Iterator[f.Copy]:
-        """The copies that still exist, each as far as the stored change log continues it."""
+        """Yield the copies that still exist, each extended with the stored change log."""
         log = self._world.observer.log
         for copy, cluster in self._copies_by_cluster():
             keys = copy.keys
@@ -370,11 +404,15 @@ class CopyWatch:
             if not copy.destroyed:
                 yield evolve(copy, keys=keys)
 
-    def _with_the_log(self) -> Iterator[f.Copy]:
-        """Each copy as far as the change log continues it.  The stored log needs the target."""
+    def _copies_with_change_log(self) -> Iterator[f.Copy]:
+        """Yield each copy twice: extended with the log in memory, and with the stored log too.
+
+        The second is reachable only while the backup target is.
+        """
         if not self._world.initial_settings.change_log_interval:
             return
-        log, target = self._world.observer.log, self.reach.absence(BACKUPS)
+        log = self._world.observer.log
+        target = self.reach.absence(BACKUPS)
         for copy, cluster in self._copies_by_cluster():
             keys = log.extended(copy.keys, hexadecimal(cluster), stored=False)
             name = f"{copy.name} with the scheduler's change log"
@@ -388,17 +426,18 @@ class CopyWatch:
                 member="",
             )
 
-    def _copy(self, stored: _Stored) -> f.Copy:
-        """A member holds all that is in its log, whether or not it knows it to be committed."""
-        keys, holder = set(stored.data.logged_keys()), stored.data.holder
+    def _as_copy(self, stored: _StoredData) -> f.Copy:
+        """Describe a data directory as a copy of all writes in its log, committed or not."""
+        keys = set(stored.data.logged_keys())
+        holder = stored.data.holder
         if isinstance(holder, EtcdProcess) and holder.serving_peers:
             keys.update(holder.raft.state.keys)
         name = f"{stored.path.removeprefix(sandbox_of(stored.path) + '/')} on {stored.host.name}"
-        copy = self._at(stored.host.name, name, frozenset(keys))
+        copy = self._copy_at(stored.host.name, name, frozenset(keys))
         return evolve(copy, destroyed=stored.destroyed, member=stored.path.rpartition("/")[2])
 
-    def _at(self, place: str, name: str, keys: frozenset[str]) -> f.Copy:
-        absence = self.reach.absence(place)
+    def _copy_at(self, endpoint: str, name: str, keys: frozenset[str]) -> f.Copy:
+        absence = self.reach.absence(endpoint)
         return f.Copy(
             name=name,
             keys=keys,
@@ -407,33 +446,34 @@ class CopyWatch:
             longest_away=absence.longest,
         )
 
-    def _of_cluster(self, cluster: int, destroyed: tuple[_Stored, ...]) -> dict[int, _Stored]:
-        """Its data directories by member."""
+    def _data_by_member(
+        self, cluster: int, destroyed: tuple[_StoredData, ...]
+    ) -> dict[int, _StoredData]:
+        """Return a cluster's findable and `destroyed` data directories, by member ID."""
         stored = (*destroyed, *filter(self._can_be_found, self._on_disks()))
-        return {one.data.member_id: one for one in stored if one.data.cluster_id == cluster}
+        return {item.data.member_id: item for item in stored if item.data.cluster_id == cluster}
 
-    def _majority(self) -> tuple[str, ...]:
-        """The machines of members of the announced cluster that could form a quorum.
+    def _intact_majority(self) -> tuple[str, ...]:
+        """Return the machines of members of the announced cluster that could form a quorum.
 
-        Each member goes by the list that it has applied, so they must be a quorum in that, too.
+        Each member uses the member list that it has applied, so they must be a quorum in those
+        lists too.
         """
         if self._announced < 0:
             return ()
         cluster = self._clusters[self._announced]
-        voters, stored = (
-            self._members.voters(cluster),
-            self._of_cluster(cluster, tuple(self._destroyed)),
-        )
+        voters = self._members.voters(cluster)
+        stored = self._data_by_member(cluster, tuple(self._destroyed))
         own_lists = {
-            one: set(stored[one].data.state().voters)
-            for one in voters & stored.keys()
-            if not _readdressed(stored[one])
+            voter: set(stored[voter].data.state().voters)
+            for voter in voters & stored.keys()
+            if not _readdressed(stored[voter])
         }
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):
-                hosts = tuple(sorted(stored[one].host.name for one in group))
-                lists = (own_lists[one] for one in group)
-                agreed = all(len(one.intersection(group)) >= quorum(len(one)) for one in lists)
+                hosts = tuple(sorted(stored[voter].host.name for voter in group))
+                lists = (own_lists[voter] for voter in group)
+                agreed = all(len(ids.intersection(group)) >= quorum(len(ids)) for ids in lists)
                 if agreed and self.reach.can_work_together(hosts):
                     return hosts
         return ()

@@ -34,103 +34,117 @@ class DamageWatch:
     def __init__(self, world: World, members: MemberWatch) -> None:
         self._world = world
         self._members = members
-        self._last: dict[int, DamageChanged] = {}
-        """By cluster, once one of its members has had a wrong value."""
+        self._last_reported: dict[int, DamageChanged] = {}
+        """The last fact for each cluster in which a member has had a wrong value."""
         self._conditions: object = None
         self._disturbed_at = 0.0
         if world.initial_settings.compare_interval and world.initial_settings.backups:
-            world.network.on_change.append(self._disturbed)
+            world.network.on_change.append(self._note_disturbance)
             world.clock.call_after(LOOKS_EVERY, self._tick)
 
     def look_at(self, process: EtcdProcess) -> None:
-        """Its data or its member list may have changed."""
-        if not process.serving_peers or not (self._last or process.raft.state.flips):
+        """Report the cluster's damage if this member's wrong values or the voters have changed."""
+        if not process.serving_peers or not (self._last_reported or process.raft.state.flips):
             return
-        cluster, member = process.cluster_id, hexadecimal(process.member_id)
-        own, last = process.raft.state.damage(cluster), self._last.get(cluster)
-        if last is None and not own:
+        cluster = process.cluster_id
+        member = hexadecimal(process.member_id)
+        own_damage = process.raft.state.damage(cluster)
+        last = self._last_reported.get(cluster)
+        if last is None and not own_damage:
             return
-        damage = {**(last.damage if last is not None else {}), member: own}
+        damage = {**(last.damage if last is not None else {}), member: own_damage}
         fact = DamageChanged(
             cluster=hexadecimal(cluster),
             voters=frozenset(map(hexadecimal, self._members.voters(cluster))),
-            damage={one: flips for one, flips in damage.items() if flips},
+            damage={member_id: flips for member_id, flips in damage.items() if flips},
         )
         if fact != last:
-            self._last[cluster] = fact
+            self._last_reported[cluster] = fact
             self._world.see(fact)
 
     def owner(self, snapshot: Snapshot) -> str:
-        """The id of the member that `snapshot` is of, if it has a wrong value; otherwise ""."""
+        """Return the ID of the snapshot's member if the snapshot has a wrong value, or ""."""
         return hexadecimal(snapshot.member_id) if snapshot.state.damage(snapshot.cluster_id) else ""
 
     def outvoted(self) -> tuple[str, ...]:
-        """The damaged voters, if the scheduler can compare them with a sound majority now."""
-        voters = self.voters() if self._last else []
-        damaged = [one for one in voters if one.raft.state.damage(one.cluster_id)]
+        """Return the damaged voters' names, if they can be compared with an intact majority now."""
+        voters = self.voters() if self._last_reported else []
+        damaged = [voter for voter in voters if voter.raft.state.damage(voter.cluster_id)]
         if not damaged or not self._may_compare(voters):
             return ()
         size = len(self._members.voters(damaged[0].cluster_id))
-        sound = has_quorum(len(voters) - len(damaged), size)
-        return tuple(one.options.name for one in damaged) if sound else ()
+        intact_majority = has_quorum(len(voters) - len(damaged), size)
+        return tuple(voter.options.name for voter in damaged) if intact_majority else ()
 
     def split(self) -> bool:
-        """Whether the voters' data differs, and no majority has the same."""
-        voters = self.voters() if self._last else []
-        alike = Counter(one.raft.state.flips for one in voters)
-        if len(alike) < 2:
+        """Return whether the voters' data differs, and no majority has the same."""
+        voters = self.voters() if self._last_reported else []
+        group_sizes = Counter(voter.raft.state.flips for voter in voters)
+        if len(group_sizes) < 2:
             return False
-        return not has_quorum(max(alike.values()), len(self._members.voters(voters[0].cluster_id)))
+        return not has_quorum(
+            max(group_sizes.values()), len(self._members.voters(voters[0].cluster_id))
+        )
 
     def alarm_raised(self) -> bool:
-        """Whether CORRUPT is raised in the cluster that serves, and the scheduler has access."""
+        """Return whether the serving cluster has a CORRUPT alarm, and can be compared."""
         voters = self.voters()
-        raised = any(one.raft.state.has_alarm(CORRUPT) for one in voters)
+        raised = any(voter.raft.state.has_alarm(CORRUPT) for voter in voters)
         return raised and self._may_compare(voters)
 
     def comparable_since(self, time: float) -> bool:
-        """Whether a comparison at any moment since `time` would have shown the damaged voters."""
+        """Return whether any comparison since `time` would have found the damaged voters."""
         if not self.outvoted():
             return False
-        self._look()
-        noticed = RECOVERS_WITHIN + FRESH_INTERVALS * self._world.initial_settings.probe_interval
-        return self._disturbed_at + noticed <= time
+        self._detect_disturbance()
+        detection_delay = (
+            RECOVERS_WITHIN + FRESH_INTERVALS * self._world.initial_settings.probe_interval
+        )
+        return self._disturbed_at + detection_delay <= time
 
     def voters(self) -> list[EtcdProcess]:
-        """The running voters of the newest cluster that has a leader."""
+        """Return the running voters of the newest cluster that has a leader."""
         cluster = int(self._world.observer.copies.served()[0] or "0", 16)
-        ours = (p for p in self._world.etcd.processes if p.ready and p.cluster_id == cluster)
-        return [one for one in ours if one.member_id in self._members.voters(cluster)]
+        members = (p for p in self._world.etcd.processes if p.ready and p.cluster_id == cluster)
+        return [member for member in members if member.member_id in self._members.voters(cluster)]
 
     def _may_compare(self, voters: list[EtcdProcess]) -> bool:
         world = self._world
-        access = world.has_etcd_user or not any(one.raft.state.users for one in voters)
+        access = world.has_etcd_user or not any(voter.raft.state.users for voter in voters)
         return bool(world.initial_settings.compare_interval) and access
 
     # Disturbances
 
     def _tick(self) -> None:
         self._world.clock.call_after(LOOKS_EVERY, self._tick)
-        self._look()
+        self._detect_disturbance()
 
-    def _look(self) -> None:
-        world, voters = self._world, self.voters()
+    def _detect_disturbance(self) -> None:
+        """Note a disturbance if anything since the last poll could have failed a comparison."""
+        world = self._world
+        voters = self.voters()
         faults = sum(n for name, n in world.faults_injected.items() if name != DataDiffers.name)
-        conditions = (faults, world.scheduler.process, [(one, one.raft.term) for one in voters])
-        if conditions != self._conditions or not self._all_answer(voters):
-            self._disturbed()
+        conditions = (
+            faults,
+            world.scheduler.process,
+            [(voter, voter.raft.term) for voter in voters],
+        )
+        if conditions != self._conditions or not self._all_can_respond(voters):
+            self._note_disturbance()
         self._conditions = conditions
 
-    def _all_answer(self, voters: list[EtcdProcess]) -> bool:
-        world, network = self._world, self._world.network
+    def _all_can_respond(self, voters: list[EtcdProcess]) -> bool:
+        world = self._world
+        network = self._world.network
         if not voters or network.fate is not None or network.impaired():
             return False
-        whole = len(voters) == len(self._members.voters(voters[0].cluster_id))
+        all_running = len(voters) == len(self._members.voters(voters[0].cluster_id))
         slow = any(voter.host.disk.impaired for voter in voters)
         paused = (
-            any(one.paused for one in voters) or not world.observer.copies.reach.scheduler_can_act()
+            any(voter.paused for voter in voters)
+            or not world.observer.copies.reach.scheduler_can_act()
         )
-        return whole and not slow and not paused and self._may_compare(voters)
+        return all_running and not slow and not paused and self._may_compare(voters)
 
-    def _disturbed(self) -> None:
+    def _note_disturbance(self) -> None:
         self._disturbed_at = self._world.clock.now

@@ -39,6 +39,7 @@ class GrayWatch:
         world.clock.call_after(LOOKS_EVERY, self._tick)
 
     def _tick(self) -> None:
+        """Measure the voters, and report those that lag while the scheduler calls them serving."""
         world = self._world
         scheduler = world.scheduler
         world.clock.call_after(LOOKS_EVERY, self._tick)

@@ -32,17 +32,21 @@ if TYPE_CHECKING:
 __all__ = ["LogWatch"]
 
 LAGS_AFTER = 1.0
-"""Seconds."""
+"""A watched member lags if it lacks a write this long after the commit."""
 
 
 def continued(revision: int, segments: Iterable[Segment], cluster: str) -> dict[int, str]:
-    """The writes of `cluster` in `segments` that follow `revision` without a gap, by revision."""
-    ours = (one for one in segments if one.cluster_id == cluster and one.extent.last > revision)
-    known = keys_in(write for one in ours for write in one.revisions)
-    found = {}
-    while (revision := revision + 1) in known:
-        found[revision] = known[revision]
-    return found
+    """Return the cluster's keys in `segments` that follow `revision` without a gap, by revision."""
+    relevant = (
+        segment
+        for segment in segments
+        if segment.cluster_id == cluster and segment.extent.last > revision
+    )
+    logged = keys_in(write for segment in relevant for write in segment.revisions)
+    following = {}
+    while (revision := revision + 1) in logged:
+        following[revision] = logged[revision]
+    return following
 
 
 class LogWatch:
@@ -57,8 +61,8 @@ class LogWatch:
         it stores them, but they must not be restored once the member is found."""
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
         """By cluster and revision, the key that was written."""
-        self._began_at: dict[str, int] = {}
-        """By cluster, its first revision."""
+        self._first_revision: dict[str, int] = {}
+        """The first revision of each cluster."""
         self._committed_at: dict[str, float] = {}
         self._late: set[str] = set()
         self._delivered: dict[str, float] = {}
@@ -78,12 +82,13 @@ class LogWatch:
     # What members and watches do
 
     def applied(self, process: EtcdProcess, entry: Entry) -> None:
-        """A member has applied an entry."""
+        """Add an applied raft entry to the cluster's history, and notify the watches."""
         if not self._world.initial_settings.change_log_interval:
             return
-        state, history = process.raft.state, self._history[hexadecimal(process.cluster_id)]
-        if hexadecimal(process.cluster_id) not in self._began_at:
-            self._began_at[hexadecimal(process.cluster_id)] = state.revision
+        state = process.raft.state
+        history = self._history[hexadecimal(process.cluster_id)]
+        if hexadecimal(process.cluster_id) not in self._first_revision:
+            self._first_revision[hexadecimal(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
         if (
             entry.kind is Kind.PUT
@@ -98,48 +103,55 @@ class LogWatch:
             watch.applied(process)
 
     def watched(self, process: EtcdProcess) -> None:
-        """A watch has heard from this member, which may lag."""
-        revision, history = (
-            process.raft.state.revision,
-            self._history[hexadecimal(process.cluster_id)],
-        )
-        due = self._world.clock.now - LAGS_AFTER
+        """Note the committed writes that a watched member still lacks when it responds."""
+        revision = process.raft.state.revision
+        history = self._history[hexadecimal(process.cluster_id)]
+        cutoff = self._world.clock.now - LAGS_AFTER
         while (revision := revision + 1) in history:
-            if self._committed_at.get(history[revision], math.inf) < due:
+            if self._committed_at.get(history[revision], math.inf) < cutoff:
                 self._late.add(history[revision])
 
     def delivered(self, keys: Iterable[str]) -> None:
-        """A watch hands these writes to a scheduler."""
+        """Note that a watch delivers these writes to the scheduler."""
         for key in keys:
             self._delivered[key] = self._world.clock.now
             self._only_in_memory[key] = self._world.scheduler.process
 
-    def _still_known(self) -> dict[str, float]:
-        """When writes were delivered, unless only an earlier scheduler's memory had that."""
-        acting, unstored = self._world.scheduler.process, self._only_in_memory
-        return {k: at for k, at in self._delivered.items() if unstored.get(k, acting) == acting}
+    def _known_delivery_times(self) -> dict[str, float]:
+        """Return each key's delivery time, unless only an earlier scheduler's memory had the
+        key."""
+        active = self._world.scheduler.process
+        unstored = self._only_in_memory
+        return {k: at for k, at in self._delivered.items() if unstored.get(k, active) == active}
 
     def suspected(self, parts: Iterable[SuspectLog]) -> None:
-        """A scheduler is taking these parts out of use.  That excuses their writes only in a
-        cluster where a member has really been damaged."""
+        """Note the parts of the log that a scheduler no longer trusts.
+
+        That excuses their writes only in a cluster where a member has really been damaged.
+        """
         damaged = self._world.books.damage.present
         self._suspect = [part for part in parts if part.cluster_id in damaged]
         for part in self._suspect:
-            stored = (one.segment for one in self._storage.segments.stored())
-            after = min([part.after, *(one.extent.after for one in stored if self._skipped(one))])
+            stored = (file.segment for file in self._storage.segments.stored())
+            after = min(
+                [
+                    part.after,
+                    *(segment.extent.after for segment in stored if self._is_suspect(segment)),
+                ]
+            )
             for revision, key in self._history[part.cluster_id].items():
                 if revision > after:
                     self._delivered.pop(key, None)
 
-    def _skipped(self, segment: Segment) -> bool:
+    def _is_suspect(self, segment: Segment) -> bool:
         return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect)
 
     def disturbed(self) -> None:
-        """The follower has a reason to store a segment early, or to request a backup."""
+        """Note that the follower has a reason to store a segment early, or to request a backup."""
         self._disturbed_at = self._world.clock.now
 
     def calm_since(self) -> float:
-        """Since when it has had no such reason."""
+        """Return the time of the follower's last disturbance.  Any new fault is one."""
         faults = sum(self._world.faults_injected.values())
         if faults != self._faults:
             self._faults = faults
@@ -148,15 +160,17 @@ class LogWatch:
 
     # What happens at the target
 
-    def segment_stored(self, filed: Filed) -> None:
-        """A complete segment has arrived."""
-        backup, segment = filed.folder.removesuffix(LOG_SUFFIX), filed.segment
-        manifest = next((one for one in self._storage.manifests() if one.name == backup), None)
-        history, written = self._history[segment.cluster_id], keys_in(segment.revisions)
+    def segment_stored(self, stored: Filed) -> None:
+        """Report a stored segment, with what its cluster really committed at those revisions."""
+        backup = stored.folder.removesuffix(LOG_SUFFIX)
+        segment = stored.segment
+        manifest = next((m for m in self._storage.manifests() if m.name == backup), None)
+        history = self._history[segment.cluster_id]
+        written = keys_in(segment.revisions)
         self._arrived.append(segment)
         for key in written.values():
             self._only_in_memory.pop(key, None)
-        self._world.say("backups", f"{filed.folder}/{filed.file} is stored")
+        self._world.say("backups", f"{stored.folder}/{stored.file} is stored")
         self._world.see(
             f.SegmentArrived(
                 backup=backup,
@@ -171,43 +185,54 @@ class LogWatch:
         )
 
     def folder_removed(self, folder: str) -> None:
-        """The product is about to delete a folder of segments."""
+        """Report the keys that become unrestorable when the product deletes this folder."""
         stored = self._storage.segments.stored()
-        left = [one for one in stored if one.folder != folder]
-        before, after = self._restorable(stored), self._restorable(left)
+        remaining = [file for file in stored if file.folder != folder]
+        before, after = self._restorable_keys(stored), self._restorable_keys(remaining)
         self._world.see(f.SegmentsRemoved(folder=folder, lost=tuple(sorted(before - after))))
 
-    def _newest(self) -> tuple[Manifest, Snapshot] | None:
-        """The backup of the newest cluster that has most, even if a fault has damaged it since."""
-        taken = self._storage.counted()
-        order = self._world.books.data.position
-        ours = [one for one in taken if one[0].cluster_id in self._began_at and not one[0].leftover]
-        return max(ours, key=lambda one: (order(one[0].cluster_id), one[1].revision), default=None)
+    def _newest_backup(self) -> tuple[Manifest, Snapshot] | None:
+        """Return the newest cluster's backup with the highest revision, even if it is damaged."""
+        backups = self._storage.counted()
+        position = self._world.books.data.position
+        candidates = [
+            (manifest, snapshot)
+            for manifest, snapshot in backups
+            if manifest.cluster_id in self._first_revision and not manifest.leftover
+        ]
+        return max(
+            candidates,
+            key=lambda pair: (position(pair[0].cluster_id), pair[1].revision),
+            default=None,
+        )
 
-    def _restorable(self, filed: Iterable[Filed]) -> set[str]:
-        """The keys in the newest backup, and in those of these segments that continue it."""
-        if (newest := self._newest()) is None:
+    def _restorable_keys(self, files: Iterable[Filed]) -> set[str]:
+        """Return the keys in the newest backup, and in the segment `files` that continue it."""
+        if (newest := self._newest_backup()) is None:
             return set()
         manifest, snapshot = newest
-        logged = continued(snapshot.revision, (one.segment for one in filed), manifest.cluster_id)
+        logged = continued(snapshot.revision, (file.segment for file in files), manifest.cluster_id)
         return {*snapshot.state.keys, *logged.values()}
 
-    def _readable(self) -> list[Segment]:
-        """The undamaged segments beside backups that count and are whole."""
-        folders = {one.name + LOG_SUFFIX for one in self._storage.sound_ones()}
-        sound = (one.segment for one in self._storage.segments.sound() if one.folder in folders)
-        return [segment for segment in sound if not self._skipped(segment)]
+    def _readable_segments(self) -> list[Segment]:
+        """Return the intact, trusted segments that belong to intact, verified backups."""
+        folders = {backup.name + LOG_SUFFIX for backup in self._storage.sound_ones()}
+        sound = (file.segment for file in self._storage.segments.sound() if file.folder in folders)
+        return [segment for segment in sound if not self._is_suspect(segment)]
 
     def extended(
         self, keys: frozenset[str], cluster: str, *, stored: bool, in_memory: bool = True
     ) -> frozenset[str]:
-        """The keys of a copy of that cluster's data, and those that continue them: if `stored`,
-        at the target, and if `in_memory`, in the acting scheduler's memory."""
+        """Return a copy's `keys` with the writes that follow them in the cluster's change log.
+
+        `stored` includes the log at the target, and `in_memory` the log that the active scheduler
+        has in memory.
+        """
         port = self._world.scheduler.change_log if in_memory else None
         recent = port.following.recent() if port is not None else None
-        segments = [*(self._readable() if stored else ()), *([recent] if recent else ())]
+        segments = [*(self._readable_segments() if stored else ()), *([recent] if recent else ())]
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
-        revision = max(revision, self._began_at.get(cluster, 0))
+        revision = max(revision, self._first_revision.get(cluster, 0))
         return keys.union(continued(revision, segments, cluster).values())
 
     def saved_with(self, backup: str) -> frozenset[str]:
@@ -220,20 +245,26 @@ class LogWatch:
                 return frozenset({*snapshot.state.keys, *logged.values()})
         return frozenset()
 
-    # What is made of it
+    # Restores from the log
 
     def checked(
-        self, command: CheckBackup, answer: BackupChecked | BackupDamaged, made: Snapshot | None
+        self, command: CheckBackup, answer: BackupChecked | BackupDamaged, built: Snapshot | None
     ) -> None:
-        """A scheduler or an operator has looked for what to restore; `made` is the snapshot that
-        was built for it, if one was."""
+        """Report the snapshot that a scheduler or an operator has chosen for a restore.
+
+        `built` is the snapshot with the change log applied, or None if the backup is used as is.
+        """
         if not self._world.initial_settings.change_log_interval or isinstance(
             answer, BackupDamaged
         ):
             return
-        point, source = answer.point, command.source
-        base, taken = next(one for one in self._storage.counted() if one[0].name == point.name)
-        snapshot, history = made or taken, self._history[base.cluster_id]
+        point = answer.point
+        source = command.source
+        base, base_snapshot = next(
+            pair for pair in self._storage.counted() if pair[0].name == point.name
+        )
+        snapshot = built or base_snapshot
+        history = self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
         to_the_end = source.at == END or (source.at is None and source.newest and command.with_log)
         self._world.see(
@@ -245,48 +276,51 @@ class LogWatch:
                 keys=frozenset(snapshot.state.keys),
                 committed=frozenset(key for at, key in history.items() if at <= snapshot.revision),
                 asked_revision=source.at.revision if source.at is not None else 0,
-                asked_time=_virtual(source.at.time) if source.at is not None else None,
-                stated_time=_virtual(point.taken_at) if point.moment is not None else None,
+                asked_time=_to_world_time(source.at.time) if source.at is not None else None,
+                stated_time=_to_world_time(point.taken_at) if point.moment is not None else None,
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
-                delivered_at=self._still_known(),
+                delivered_at=self._known_delivery_times(),
                 closed=point.closed,
                 late=frozenset(self._late),
-                logged=continued(taken.revision, self._readable(), base.cluster_id)
+                logged=continued(base_snapshot.revision, self._readable_segments(), base.cluster_id)
                 if to_the_end and not base.leftover
                 else {},
             )
         )
 
     def newest_wanted(self, at: Moment | None) -> CheckBackup:
-        """What `backup fetch latest` looks for, with `-at` or without."""
+        """Return the command that finds the backup for `backup fetch latest`, with optional -at."""
         record = self._world.books.durable
         origin = origin_of(record.framework_id) if record is not None else ""
-        ours = any(origin_in(one.name) == origin for one in self._storage.manifests())
+        has_own_backups = any(
+            origin_in(backup.name) == origin for backup in self._storage.manifests()
+        )
         source = Source(at=at)
         return CheckBackup(
-            source=source, origin=origin if ours else "", refused=(), seconds=math.inf
+            source=source, origin=origin if has_own_backups else "", refused=(), seconds=math.inf
         )
 
     # At rest
 
     def at_rest(self) -> f.LogAtRest | None:
-        """What could be restored now; None if no change log can be expected."""
-        world, model = self._world, self._world.scheduler.model
+        """Return what could be restored now, or None if no change log can be expected."""
+        world = self._world
+        model = self._world.scheduler.model
         if not world.initial_settings.change_log_interval or self._storage.refusing:
             return None
         voters = world.observer.damage.voters()
         # Only executors take backups, and a log needs one to follow.
-        ours = any(one.etcd in voters for one in world.executors.running)
-        if model is None or model.phase != "healthy" or not ours:
+        has_managed_voter = any(executor.etcd in voters for executor in world.executors.running)
+        if model is None or model.phase != "healthy" or not has_managed_voter:
             return None
-        state = max((one.raft.state for one in voters), key=lambda one: one.applied)
+        state = max((voter.raft.state for voter in voters), key=lambda state: state.applied)
         if state.users and not world.has_etcd_user:
             return None
-        newest = self._newest()
+        newest = self._newest_backup()
         saved = newest[1].state if newest is not None else None
         return f.LogAtRest(
             served=frozenset(state.keys),
-            restorable=frozenset(self._restorable(self._storage.segments.stored())),
+            restorable=frozenset(self._restorable_keys(self._storage.segments.stored())),
             has_users=saved is not None
             and (saved.users_revision, saved.users) == (state.users_revision, state.users),
             now=world.clock.now,
@@ -294,5 +328,5 @@ class LogWatch:
         )
 
 
-def _virtual(unix_time: float) -> float | None:
+def _to_world_time(unix_time: float) -> float | None:
     return unix_time - UNIX_START if unix_time else None

@@ -1,6 +1,6 @@
-"""Watches etcd's own member lists: each change as it is carried out, and how they stand at rest.
+"""Watches etcd's own member lists: each change when it is applied, and their final state.
 
-What etcd has applied is the truth here, not what anybody was told of it.  Nothing is judged.
+The truth comes from the etcd processes, not from the scheduler.  Nothing is judged here.
 """
 
 from __future__ import annotations
@@ -41,25 +41,27 @@ class MemberWatch:
         self._caught_up: set[int] = set()
 
     def applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
-        """A member has applied an entry."""
+        """Report a membership change when the first member applies it, and a learner's progress."""
         state = process.raft.state
         if process.member_id in state.learners:
-            self._follow(process, index)
-        known = self._clusters.get(process.cluster_id)
-        if known is None:
-            # What a cluster begins with is no change.
+            self._detect_catch_up(process, index)
+        cluster = self._clusters.get(process.cluster_id)
+        if cluster is None:
+            # A cluster's initial members are not a change.
             self._clusters[process.cluster_id] = _Cluster(index, dict(state.members))
-        elif entry.kind in CONFIGURATION_KINDS and index > known.index:
-            before = known.members
-            known.index, known.members = index, dict(state.members)
-            self._changed(entry, before, known.members)
+        elif entry.kind in CONFIGURATION_KINDS and index > cluster.index:
+            before = cluster.members
+            cluster.index = index
+            cluster.members = dict(state.members)
+            self._report_change(entry, before, cluster.members)
 
-    def _follow(self, process: EtcdProcess, index: int) -> None:
-        """A learner has applied an entry: is that enough of what the leader has committed?"""
-        one = process.member_id
-        if one in self._caught_up:
+    def _detect_catch_up(self, process: EtcdProcess, index: int) -> None:
+        """Report a learner once its applied `index` is close enough to the leader's for
+        promotion."""
+        member_id = process.member_id
+        if member_id in self._caught_up:
             return
-        leaders = [
+        leader_commits = [
             p.raft.commit
             for p in self._world.etcd.processes
             if p.serving_peers
@@ -67,43 +69,49 @@ class MemberWatch:
             and p.raft.leadership is not None
         ]
         start = highest_possible_start(index)
-        if leaders and (index - start) * 100 >= READY_PERCENT * (max(leaders) - start):
-            self._caught_up.add(one)
-            self._world.see(f.LearnerCaughtUp(member=hexadecimal(one)))
+        if leader_commits and (index - start) * 100 >= READY_PERCENT * (
+            max(leader_commits) - start
+        ):
+            self._caught_up.add(member_id)
+            self._world.see(f.LearnerCaughtUp(member=hexadecimal(member_id)))
 
-    def _changed(self, entry: Entry, before: dict[int, Member], after: dict[int, Member]) -> None:
+    def _report_change(
+        self, entry: Entry, before: dict[int, Member], after: dict[int, Member]
+    ) -> None:
         kind = entry.kind.name.lower()
-        one = entry.data.id if kind == "add" else entry.data
-        member = after.get(one) or before.get(one)
-        if member is None or before.get(one) == after.get(one):
-            return  # void: it was carried out before, or cannot be
+        member_id = entry.data.id if kind == "add" else entry.data
+        member = after.get(member_id) or before.get(member_id)
+        if member is None or before.get(member_id) == after.get(member_id):
+            return  # the entry had no effect: it is a duplicate, or invalid
         by_hand = self._world.operator.changed
         url = member.peer_urls[0]
-        own = [m for m in after.values() if not by_hand.intersection(m.peer_urls)]
-        self._world.say("etcd's list", f"{kind} {hexadecimal(one)} at {url}: {len(after)} listed")
+        managed = [m for m in after.values() if not by_hand.intersection(m.peer_urls)]
+        self._world.say(
+            "etcd's list", f"{kind} {hexadecimal(member_id)} at {url}: {len(after)} listed"
+        )
         self._world.see(
             f.MembersChanged(
                 kind=kind,
-                member=hexadecimal(one),
+                member=hexadecimal(member_id),
                 learner=member.learner,
-                by_hand=url in by_hand or hexadecimal(one) in by_hand,
-                listed=len(own),
+                by_hand=url in by_hand or hexadecimal(member_id) in by_hand,
+                listed=len(managed),
             )
         )
 
     def lists(self, cluster_id: int, member_id: int) -> bool:
-        """Whether the member is on that cluster's list."""
+        """Return whether the member is on that cluster's list."""
         return cluster_id in self._clusters and member_id in self._clusters[cluster_id].members
 
     def voters(self, cluster_id: int) -> set[int]:
-        """The ids of a cluster's voters."""
+        """Return the IDs of a cluster's voters."""
         members = self._clusters[cluster_id].members
-        return {one for one, member in members.items() if not member.learner}
+        return {member_id for member_id, member in members.items() if not member.learner}
 
     # At rest
 
     def listed(self, record: Record | None) -> tuple[Member, ...]:
-        """The members of the recorded cluster, as etcd has them; empty when it is not known."""
+        """Return etcd's member list of the recorded cluster, or nothing if it is unknown."""
         if record is None or not record.cluster_id:
             return ()
         cluster = self._clusters.get(int(record.cluster_id, 16))
@@ -112,40 +120,45 @@ class MemberWatch:
     def lost_majority(
         self, record: Record | None, alive: set[str], with_data: frozenset[str] = frozenset()
     ) -> bool:
-        """Whether no quorum can come together, `alive` being the tasks that really run, and
-        `with_data` the members that ended and can go on from their data.
+        """Return whether the remaining members cannot form a quorum.
 
-        Each member goes by the list that it has applied itself: one that was killed before it
-        learned that a change is committed still needs those of the list before.
+        `alive` has the tasks that really run, and `with_data` the members that can restart with
+        their data.  Each member uses the list that it has applied itself.  If it was killed before
+        it learned that a change was committed, it still needs a quorum of the previous list.
         """
         if record is None:
             return False
-        left = {
+        remaining_urls = {
             m.peer_url
             for m in record.members
             if m.name in with_data
             or any(task.id in alive for task in m.tasks)
-            or (m.outside is not None and not m.tasks and self._starts(m.name))
+            or (m.outside is not None and not m.tasks and self._external_member_starts(m.name))
         }
-        left -= {m.peer_url for m in record.members if m.name in readdressed_members(record)}
-        lists = [tuple(p.raft.state.members.values()) for p in self._living(record)]
+        remaining_urls -= {
+            m.peer_url for m in record.members if m.name in readdressed_members(record)
+        }
+        lists = [tuple(p.raft.state.members.values()) for p in self._running_members(record)]
         lists = [self.listed(record), *lists]
-        known = [voters for one in lists if (voters := [m for m in one if not m.learner])]
-        if not known:
-            return len(left) < quorum(len(record.members))
-        newest, *own = known
-        return _lacks_quorum(newest, left) or (
-            bool(own) and all(_lacks_quorum(voters, left) for voters in own)
+        voter_lists = [
+            voters for members in lists if (voters := [m for m in members if not m.learner])
+        ]
+        if not voter_lists:
+            return len(remaining_urls) < quorum(len(record.members))
+        newest, *local_lists = voter_lists
+        return _lacks_quorum(newest, remaining_urls) or (
+            bool(local_lists)
+            and all(_lacks_quorum(voters, remaining_urls) for voters in local_lists)
         )
 
-    def _starts(self, outsider: str) -> bool:
-        outsiders = self._world.outsiders
-        return outsiders is not None and outsiders.starts(outsider)
+    def _external_member_starts(self, name: str) -> bool:
+        external = self._world.outsiders
+        return external is not None and external.starts(name)
 
-    def _living(self, record: Record) -> list[EtcdProcess]:
+    def _running_members(self, record: Record) -> list[EtcdProcess]:
         running = (p for p in self._world.etcd.processes if p.serving_peers)
         return [p for p in running if hexadecimal(p.cluster_id) == record.cluster_id]
 
 
-def _lacks_quorum(voters: list[Member], left: set[str]) -> bool:
-    return sum(voter.peer_urls[0] in left for voter in voters) < quorum(len(voters))
+def _lacks_quorum(voters: list[Member], remaining_urls: set[str]) -> bool:
+    return sum(voter.peer_urls[0] in remaining_urls for voter in voters) < quorum(len(voters))

@@ -1,6 +1,6 @@
-"""Tells a trace what the scheduler does, in words short enough for one line each.
+"""Describes the scheduler's events, saves and commands in the trace, one line each.
 
-Probes and timers are left out unless they change something: what is told are state changes.
+Routine probes and timers are left out, but the changes that they cause are not.
 """
 
 from __future__ import annotations
@@ -43,15 +43,15 @@ class Narrator:
     def stepped(
         self, process: int, event: Event, before: Model, step: Step[Model, Record], now: float
     ) -> None:
-        """Lines for one step: the event, the record, the commands, the phase."""
+        """Trace one step: its event, its save, its commands and any change of phase."""
         actor = f"scheduler {process}"
-        if not isinstance(event, QUIET_EVENTS) and not _of_a_probe(event):
-            self._trace.say(actor, f"hears {_event(event)}")
+        if not isinstance(event, QUIET_EVENTS) and not _is_quiet_command_result(event):
+            self._trace.say(actor, f"hears {_describe_event(event)}")
         if step.save is not None:
-            self._trace.say(actor, f"saves {_record(before.record, step.save)}")
+            self._trace.say(actor, f"saves {_describe_record_changes(before.record, step.save)}")
         for command in step.commands:
             if not isinstance(command, QUIET_COMMANDS):
-                self._trace.say(actor, f"asks  {_command(command)}")
+                self._trace.say(actor, f"asks  {_describe_command(command)}")
         if step.model.follower.phase != before.follower.phase:
             self._trace.say(
                 actor, f"follower {before.follower.phase} -> {step.model.follower.phase}"
@@ -61,32 +61,32 @@ class Narrator:
             self._trace.say(actor, f"{before.phase} -> {step.model.phase}: {sentence}")
 
 
-def _of_a_probe(event: Event) -> bool:
+def _is_quiet_command_result(event: Event) -> bool:
     return isinstance(getattr(event, "command", None), QUIET_COMMANDS)
 
 
-def _event(event: Event) -> str:
+def _describe_event(event: Event) -> str:
     name = type(event).__name__
     if isinstance(event, e.TaskUpdated):
         status = event.status
-        again = "" if status.uuid else " (reconciled)"
+        reconciled = "" if status.uuid else " (reconciled)"
         detail = status.message or status.reason
-        return f"{status.task_id} {status.state.value}{again}{': ' if detail else ''}{detail}"
+        return f"{status.task_id} {status.state.value}{reconciled}{': ' if detail else ''}{detail}"
     if isinstance(event, e.OffersReceived):
         return "offers " + ", ".join(f"{o.id} of {o.hostname}" for o in event.offers)
     if isinstance(event, e.OfferRescinded):
         return f"{event.offer_id} rescinded"
     if isinstance(event, e.CommandFailed | e.CommandUnknown):
         kind = "failed" if isinstance(event, e.CommandFailed) else "unknown"
-        return f"{_command(event.command)} {kind}: {event.reason}"
+        return f"{_describe_command(event.command)} {kind}: {event.reason}"
     if isinstance(event, e.RecordLoaded):
         record = event.record
         return "no record" if record is None else f"record of epoch {record.epoch}"
     if isinstance(event, e.MasterStateRead):
         return f"master's state: {event.state.outstanding_agents} agents outstanding"
     if isinstance(event, e.CatalogueRead):
-        found = event.catalogue
-        return f"{len(found.backups)} backups, {len(found.unfinished)} unfinished ones"
+        catalogue = event.catalogue
+        return f"{len(catalogue.backups)} backups, {len(catalogue.unfinished)} unfinished ones"
     if isinstance(event, e.UploadPrepared):
         return f"upload of {event.name} is prepared"
     if isinstance(event, e.BackupVerified):
@@ -97,15 +97,15 @@ def _event(event: Event) -> str:
     if isinstance(event, e.BackupDamaged):
         return f"{event.name} {event.reason}".strip()
     if isinstance(event, e.MembersHashed):
-        hashes = {name: f"{one.value:08x}" for name, one in event.hashes.items()}
+        hashes = {name: f"{data_hash.value:08x}" for name, data_hash in event.hashes.items()}
         return "hashes " + ", ".join(f"{n}: {x}" for n, x in {**hashes, **event.failures}.items())
     if isinstance(event, e.ExecutorSaid):
-        return _message(event.data)
+        return _describe_message(event.data)
     reason = getattr(event, "reason", "") or getattr(event, "agent_id", "")
     return f"{name}{': ' if reason else ''}{reason}"
 
 
-def _command(command: Command) -> str:
+def _describe_command(command: Command) -> str:
     name = type(command).__name__
     if isinstance(command, c.Launch):
         return f"{name} {', '.join(f'{t.id} on {t.agent_id}' for t in command.tasks)}"
@@ -116,14 +116,14 @@ def _command(command: Command) -> str:
     if isinstance(command, c.Shutdown):
         return f"{name} {command.executor_id}"
     if isinstance(command, c.DestroyVolumes):
-        names = ", ".join(volume_id(one) for one in command.volumes)
+        names = ", ".join(volume_id(volume) for volume in command.volumes)
         return f"{name} {names or 'none'}, unreserves {len(command.reserved)}"
     if isinstance(command, c.Decline):
         return f"{name} {', '.join(command.offer_ids)}"
     if isinstance(command, c.Reconcile):
         return f"{name} {', '.join(task for task, _ in command.tasks) or 'everything'}"
     if isinstance(command, c.SendMessage):
-        return _message(command.data)
+        return _describe_message(command.data)
     if isinstance(command, c.AbandonBackup | c.DeleteBackup):
         return f"{name} {command.name}"
     if isinstance(command, c.Exit):
@@ -131,10 +131,11 @@ def _command(command: Command) -> str:
     return name
 
 
-def _message(data: bytes) -> str:
-    """An order, or what an executor says of itself."""
+def _describe_message(data: bytes) -> str:
+    """Describe a command to an executor, or a report from one."""
     message = orders.decode(data)
-    name, task = type(message).__name__, message.task_id
+    name = type(message).__name__
+    task = message.task_id
     if isinstance(message, orders.Report):
         failed = f", {message.failed} failed: {message.reason}" if message.failed else ""
         saved = f", snapshot of {message.snapshot.revision}" if message.snapshot else ""
@@ -149,8 +150,7 @@ def _message(data: bytes) -> str:
     return f"{name} {task}, generation {generation}"
 
 
-def _record(before: Record, after: Record) -> str:
-    """What of the record changed."""
+def _describe_record_changes(before: Record, after: Record) -> str:
     changes = []
     for name in ("epoch", "generation", "served", "cluster_id", "framework_id", "failed_attempts"):
         old, new = getattr(before, name), getattr(after, name)
@@ -158,22 +158,22 @@ def _record(before: Record, after: Record) -> str:
             changes.append(f"{name}={new}")
     old_members = {m.name: m for m in before.members}
     for member in after.members:
-        known = old_members.pop(member.name, None)
-        if known is None:
+        previous = old_members.pop(member.name, None)
+        if previous is None:
             changes.append(f"{member.name} {member.step.value} on {member.agent_id}")
-        elif known.step is not member.step:
+        elif previous.step is not member.step:
             changes.append(f"{member.name} {member.step.value}")
-        elif member.corrupt and not known.corrupt:
+        elif member.corrupt and not previous.corrupt:
             changes.append(f"{member.name} corrupt")
     changes += [f"without {name}" for name in old_members]
     if before.reseed != after.reseed:
-        changes.append(_reseed(after.reseed))
+        changes.append(_describe_reseed(after.reseed))
     if before.restore != after.restore:
-        changes.append(_restore(after.restore))
+        changes.append(_describe_restore(after.restore))
     return f"{after.epoch}.{after.sequence}: {', '.join(changes) or 'details'}"
 
 
-def _restore(restore: Restore | None) -> str:
+def _describe_restore(restore: Restore | None) -> str:
     if restore is None:
         return "no restore"
     point = f" {restore.point.name}" if restore.point is not None else ""
@@ -181,7 +181,7 @@ def _restore(restore: Restore | None) -> str:
     return f"restore {restore.generation} {restore.stage.value}{point}{failed}"
 
 
-def _reseed(reseed: Reseed | None) -> str:
+def _describe_reseed(reseed: Reseed | None) -> str:
     if reseed is None:
         return "no reseed"
     seed = f" from {reseed.seed}" if reseed.seed else ""

@@ -1,7 +1,7 @@
-"""Turns what happens in a world into facts, and looks at a world that has come to rest.
+"""Turns what happens in a world into facts for the oracles, including its final state.
 
-It watches from the outside: records as they become durable, etcd processes as they really are,
-executors by the commands that their cores ask for.  It judges nothing and changes nothing.
+The observer sees saved records, the etcd processes, and the steps of the executors' state machines.
+It checks nothing and changes nothing.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ REMOVED = "permanently removed"
 
 @define
 class _ExecutorView:
-    """What was seen of one executor."""
+    """What the observer has seen of one executor."""
 
     task_id: str
     model: Model
@@ -63,11 +63,11 @@ class _ExecutorView:
     started: bool = False
     removed: bool = False
     held: bool = False
-    """When it last asked for its etcd to be started."""
+    """Whether the member was held when the executor last started etcd."""
 
 
 class WatchedExecutor(Controller):
-    """The executors' core, each step of which is watched."""
+    """An executor's controller that runs every step through the observer."""
 
     def __init__(self, observer: Observer, cores: Cores) -> None:
         self._observer = observer
@@ -81,36 +81,36 @@ class WatchedExecutor(Controller):
 
 
 class Observer:
-    """The eyes of one world."""
+    """Receives callbacks from all parts of one world, and emits facts."""
 
     def __init__(self, world: World) -> None:
         self.executor_steps = 0
         self._world = world
         self._executors: dict[str, _ExecutorView] = {}
-        """By sandbox, because task IDs are used again after the record is lost."""
+        """The executors by sandbox, because task IDs are reused after the record is lost."""
         self._members = MemberWatch(world)
         self.copies = CopyWatch(world, self._members)
         self.damage = DamageWatch(world, self._members)
         self.log = LogWatch(world)
         self.clients = ClientWatch(world)
         self.gray = GrayWatch(world)
-        self._newest = 0
+        self._newest_generation = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
-        """By token."""
+        """The generation of each cluster token."""
         self._tokens: dict[int, str] = {}
         """The token with which each cluster began.  A member's options have another token if it is
         a restarted seed, or if it was launched from a rebuilt record."""
-        self._entries: dict[str, f.WriteAcknowledged] = {}
+        self._committed_writes: dict[str, f.WriteAcknowledged] = {}
         """By key, which cluster has committed its write, and where in the log."""
-        world.etcd.on_applied = self._applied
-        world.etcd.on_event = self._etcd_event
-        world.etcd.on_elected = self._elected
+        world.etcd.on_applied = self._on_entry_applied
+        world.etcd.on_event = self._on_etcd_event
+        world.etcd.on_elected = self._on_leader_elected
 
     # The record
 
     def stored(self, process: int, data: bytes | None) -> None:
-        """A record became durable, or was taken away."""
+        """Report a saved record, or its deletion if `data` is None."""
         if data is None:
             self._world.see(f.Erased(process=process))
         else:
@@ -119,21 +119,21 @@ class Observer:
             self.log.suspected(record.suspect_logs)
 
     def record_replaced(self, data: bytes | None, saved_at: float) -> None:
-        """A fault has put back the record of that time, or left none."""
+        """Report that a fault has rolled the record back to `saved_at`, or deleted it."""
         self.copies.forgotten_since(saved_at)
         self._world.see(f.RecordReplaced(record=None if data is None else decode(data)))
 
     # The Mesos master
 
     def obeyed(self, call: Call) -> None:
-        """The master carries out a scheduler's call."""
+        """Report that the master executes a scheduler's call."""
         self.copies.obeyed(call.command)
         self._world.see(f.Obeyed(framework_id=call.framework_id, command=call.command))
 
     # Executors
 
     def executor_step(self, model: Model, event: Event, now: float) -> Step[Model, ExecutorRecord]:
-        """The executors' core, watched."""
+        """Run and observe one step of an executor.  An exception in it is a Violation."""
         self.executor_steps += 1
         try:
             step = self._world.cores.executor_step(model, event, now)
@@ -143,18 +143,19 @@ class Observer:
             ) from error
         task = step.model.task
         if task is not None:
-            self._watch(task.id, event, model, step)
+            self._observe_executor_step(task.id, event, model, step)
         return step
 
-    def _watch(
+    def _observe_executor_step(
         self, task_id: str, event: Event, before: Model, step: Step[Model, ExecutorRecord]
     ) -> None:
+        """Update the executor's view, and report its phase changes, exit and status updates."""
         view = self._executors.get(before.settings.sandbox)
         if view is None:
             view = self._executors[before.settings.sandbox] = _ExecutorView(task_id, step.model)
         view.model = step.model
         if isinstance(event, MessageReceived):
-            self._order_heard(task_id, event, before, step.model)
+            self._on_executor_message(task_id, event, before, step.model)
         if isinstance(event, MemberProbed) and event.health.serving_voter:
             view.served = True
         if before.phase != step.model.phase:
@@ -182,25 +183,25 @@ class Observer:
                     )
                 )
 
-    def _order_heard(
+    def _on_executor_message(
         self, task_id: str, event: MessageReceived, before: Model, after: Model
     ) -> None:
-        order = orders.decode(event.data)
-        if isinstance(order, orders.Order) and order.task_id == task_id:
+        command = orders.decode(event.data)
+        if isinstance(command, orders.Order) and command.task_id == task_id:
             self._world.see(
                 f.OrderHeard(
                     executor=task_id,
-                    epoch=order.epoch,
+                    epoch=command.epoch,
                     epoch_seen=before.record.epoch,
                     recorded=after.record != before.record,
-                    certifies=isinstance(order, orders.NewCertificate),
+                    certifies=isinstance(command, orders.NewCertificate),
                 )
             )
 
-    # Where backups lie
+    # The backup target
 
     def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
-        """A manifest was written."""
+        """Report that a manifest was written.  `taken` is None if the snapshot is not intact."""
         self._world.say("backups", f"{manifest.name} is verified")
         self._world.see(
             f.BackupCounts(
@@ -216,46 +217,48 @@ class Observer:
         )
 
     def backup_found(self, manifest: Manifest) -> None:
-        """A backup lay there before the world began."""
+        """Report a backup that was at the target before the world started."""
         self._world.see(f.BackupFound(manifest=manifest))
 
     def backup_removed(self, removed: f.BackupRemoved) -> None:
-        """A backup, or what was left of one, is gone."""
-        what = "abandoned" if removed.abandoned else "deleted"
-        self._world.say("backups", f"{removed.name} is {what}")
+        """Report that a backup or an unfinished upload was deleted."""
+        outcome = "abandoned" if removed.abandoned else "deleted"
+        self._world.say("backups", f"{removed.name} is {outcome}")
         self._world.see(removed)
 
     def segment_stored(self, filed: Filed) -> None:
-        """A complete segment has arrived."""
+        """Report that a complete change log segment has arrived at the target."""
         self.log.segment_stored(filed)
 
     def folder_removed(self, folder: str) -> None:
-        """A folder of segments is about to be deleted."""
+        """Report that a folder of segments is about to be deleted."""
         self.log.folder_removed(folder)
 
     # etcd
 
-    def _etcd_event(self, process: EtcdProcess, what: str) -> None:
-        self._world.say(process.options.name, what)
+    def _on_etcd_event(self, process: EtcdProcess, message: str) -> None:
+        self._world.say(process.options.name, message)
         self.damage.look_at(process)
-        if self._outside(process):
-            return  # no executor has anything to do with it
-        if what == "started":
-            self._etcd_started(process)
-        elif what.startswith("ended"):
-            self._etcd_ended(process)
+        if self._is_external(process):
+            return  # external members have no executor
+        if message == "started":
+            self._on_etcd_started(process)
+        elif message.startswith("ended"):
+            self._on_etcd_exited(process)
 
-    def _etcd_started(self, process: EtcdProcess) -> None:
+    def _on_etcd_started(self, process: EtcdProcess) -> None:
+        """Report an etcd's start, with the state of its executor and its data directory."""
         view = self._executor_of(process)
         spec = view.model.spec
         assert spec is not None, "an etcd was started by an executor without a member"
-        found = process.host.disk.read(process.options.data_directory)
-        data = found if isinstance(found, DataDirectory) and not found.empty else None
+        content = process.host.disk.read(process.options.data_directory)
+        data = content if isinstance(content, DataDirectory) and not content.empty else None
         path = process.options.data_directory
         directory = f"{process.host.name}:{process.host.disk.real(path)}"
         on_volume = process.host.disk.real(path) != path
-        again, view.started = view.started, True
-        self._newest = max(self._newest, spec.generation)
+        restarted = view.started
+        view.started = True
+        self._newest_generation = max(self._newest_generation, spec.generation)
         self._generations[process.options.token] = spec.generation
         self._world.see(
             f.EtcdStarted(
@@ -268,7 +271,7 @@ class Observer:
                 directory=directory,
                 volume=sandbox_of(directory) if on_volume else "",
                 removed=view.removed,
-                again=again,
+                again=restarted,
                 held=view.held,
                 forced=process.options.force_new_cluster,
                 founds=data is None and process.options.initial_cluster_state == "new",
@@ -277,52 +280,60 @@ class Observer:
             )
         )
 
-    def _applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
-        """A member has applied an entry."""
+    def _on_entry_applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
+        """Pass an applied raft entry to the watches, and report commits by an older cluster."""
         token = self._token_of(process)
         self.copies.applied(process)
         self.log.applied(process, entry)
-        if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._entries:
+        if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._committed_writes:
             cluster = hexadecimal(process.cluster_id)
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
-            self._entries[key] = write
+            self._committed_writes[key] = write
         self._members.applied(process, index, entry)
         self.damage.look_at(process)
-        leads = process.raft.leadership is not None
-        if leads and self._generations.get(token, self._newest) < self._newest:
+        is_leader = process.raft.leadership is not None
+        if (
+            is_leader
+            and self._generations.get(token, self._newest_generation) < self._newest_generation
+        ):
             by_hand = bool(self._world.operator.changed)
             self._world.see(f.Committed(token=token, by_hand=by_hand))
 
-    def _outside(self, process: EtcdProcess) -> bool:
-        outsiders = self._world.outsiders
-        return outsiders is not None and outsiders.has(process.host.name)
+    def _is_external(self, process: EtcdProcess) -> bool:
+        external = self._world.outsiders
+        return external is not None and external.has(process.host.name)
 
     def _token_of(self, process: EtcdProcess) -> str:
-        """Of the cluster that it is in.  Somebody else gave members outside another one."""
+        """Return the token of the process's cluster.
+
+        An external member was started with a foreign token, so the record supplies it.
+        """
         record = self._world.books.durable
-        if record is not None and self._outside(process):
+        if record is not None and self._is_external(process):
             return record.cluster_token_for(max(record.generation, 1))
         return self._tokens.setdefault(process.cluster_id, process.options.token)
 
     def acknowledged(self, key: str, revision: int) -> None:
-        """etcd has told a client that its write is done."""
-        self._world.see(evolve(self._entries[key], revision=revision, at=self._world.clock.now))
+        """Report that etcd has acknowledged a client's write."""
+        self._world.see(
+            evolve(self._committed_writes[key], revision=revision, at=self._world.clock.now)
+        )
 
     def moved(self, host: Host, source: str, target: str) -> None:
-        """An executor renamed a data directory."""
-        found = host.disk.read(target)
-        assert isinstance(found, DataDirectory)
+        """Report that an executor has renamed a data directory."""
+        data = host.disk.read(target)
+        assert isinstance(data, DataDirectory)
         self._world.say(host.name, f"{source} is now {target}")
         self._world.see(
-            f.DataMoved(host=host.name, source=source, target=target, content=contents(found))
+            f.DataMoved(host=host.name, source=source, target=target, content=contents(data))
         )
 
     def collected(self, host: Host, sandbox: str) -> None:
-        """An agent has deleted a sandbox."""
+        """Report that an agent has deleted a sandbox."""
         self._world.see(f.SandboxCollected(path=f"{host.name}:{sandbox}"))
 
     def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
-        """An executor restored a snapshot."""
+        """Report that an executor has restored a snapshot."""
         members = initial_members(f"{command.name}={command.peer_url}", command.token)
         self._tokens[cluster_id(members)] = command.token
         self.copies.restored(command.token, snapshot)
@@ -339,20 +350,20 @@ class Observer:
         )
 
     def removed(self, host: Host, path: str) -> None:
-        """An executor removes what lies at a path."""
+        """Report that an executor is deleting `path`."""
         self.copies.removes(path)
         self._world.see(f.DataRemoved(path=f"{host.name}:{path}"))
 
     def copy_failed(self, host: Host, path: str) -> None:
-        """A fault has kept an executor from copying a data directory."""
+        """Note that a fault has kept an executor from copying a data directory."""
         self.copies.copy_failed(host.disk.read(path))
 
     def forced(self, host: Host, path: str, *, own: bool) -> None:
-        """An executor had `--force-new-cluster` run on a copy of a data directory."""
+        """Report a run of `--force-new-cluster` on a copy of the data, or on the `own` data."""
         self._world.say(host.name, f"runs {'' if own else 'a copy of '}{path} as a new cluster")
         self._world.see(f.ClusterForced(path=f"{host.name}:{path}", own=own))
 
-    def _etcd_ended(self, process: EtcdProcess) -> None:
+    def _on_etcd_exited(self, process: EtcdProcess) -> None:
         view = self._executor_of(process)
         removed = REMOVED in process.log[-1]
         view.removed |= removed
@@ -364,9 +375,10 @@ class Observer:
                 return view
         raise AssertionError(f"{process!r} has no known owner")
 
-    def _elected(self, process: EtcdProcess) -> None:
+    def _on_leader_elected(self, process: EtcdProcess) -> None:
         if self._world.books.acknowledged:
-            token, cluster = self._token_of(process), hexadecimal(process.cluster_id)
+            token = self._token_of(process)
+            cluster = hexadecimal(process.cluster_id)
             self._world.see(
                 f.LeaderElected(token=token, cluster=cluster, keys=_keys_in_log(process))
             )
@@ -374,8 +386,9 @@ class Observer:
     # At rest
 
     def uninstalled(self) -> f.Uninstalled:
-        """What is left of a cluster that was to end for good."""
-        mesos, record = self._world.mesos, self._world.books.durable
+        """Return what is left of the cluster after an uninstall."""
+        mesos = self._world.mesos
+        record = self._world.books.durable
         offered = {name: disk for name, disk in mesos.disks.items() if not disk.exit_unheard}
         return f.Uninstalled(
             on_record=record is not None,
@@ -391,32 +404,35 @@ class Observer:
         return any(claim is None or claim.framework_id not in lost for claim in claims)
 
     def data_at_rest(self) -> f.DataAtRest:
-        """What clients can read now, and which copies exist."""
+        """Return the keys that clients can read now, and the copies that exist."""
         cluster, keys = self.copies.served()
         return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
 
     def settled(self) -> f.Settled:
-        """How things are now."""
+        """Return the world's current state, for the oracles that check the end of a run."""
         world = self._world
         alive = {e.first.id for e in world.mesos.executors()}
         record = world.books.durable
         listed = self._members.listed(record)
-        lost = self._members.lost_majority(record, alive, self._with_data(record))
+        lost_majority = self._members.lost_majority(record, alive, self._members_with_data(record))
         return f.Settled(
             now=world.scheduler.now,
             model=world.scheduler.model,
             alive=frozenset(alive),
             keys=self._keys_served(record),
-            lost_majority=lost,
+            lost_majority=lost_majority,
             namesake=world.neighbour is not None,
             rebuildable=self.copies.can_rebuild(),
             commits=self.copies.served()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
-            leaders=sum(self._leads(one, record) for one in world.schedulers),
-            unsaid=self._unsaid(),
-            data=self._data(),
-            sound=not lost or self._sound(record, alive),  # else nobody asks
+            leaders=sum(
+                self._considers_itself_active(scheduler, record) for scheduler in world.schedulers
+            ),
+            unsaid=self._undelivered_updates(),
+            data=self._data_fingerprints(),
+            sound=not lost_majority
+            or self._has_usable_survivor(record, alive),  # only a reseed needs a survivor
             operator=world.options.operator,
             restorable=world.operator.can_restore(),
             restored_on_demand=world.options.restore_answered,
@@ -433,8 +449,8 @@ class Observer:
         names = (member.name for member in record.members if member.outside is not None)
         return frozenset(name for name in names if not external.joined(name))
 
-    def _with_data(self, record: Record | None) -> frozenset[str]:
-        """The members whose data lies on their machines, also if they were declared dead."""
+    def _members_with_data(self, record: Record | None) -> frozenset[str]:
+        """Return the members whose data is on their machines, even if they were declared dead."""
         return frozenset(
             member.name
             for member in (record.members if record is not None else ())
@@ -447,26 +463,26 @@ class Observer:
             )
         )
 
-    def _leads(self, scheduler: SchedulerHost, record: Record | None) -> bool:
-        """Whether a scheduler takes itself for the one that may act."""
+    def _considers_itself_active(self, scheduler: SchedulerHost, record: Record | None) -> bool:
         model = scheduler.model
         if model is None or not model.leadership.held:
             return False
-        # Without an election nobody tells it so before it writes, and it may have nothing to write.
+        # Without an election, a deposed scheduler finds out only at its next save, which may never
+        # come.
         deposed = record is not None and 0 < scheduler.epoch < record.epoch
         return self._world.settings.elected or not deposed
 
-    def _data(self) -> dict[str, object]:
-        """What lies in all data directories."""
+    def _data_fingerprints(self) -> dict[str, object]:
+        """Return a fingerprint of every data directory that is not empty, by "host:path"."""
         return {
-            f"{host.name}:{path}": contents(found)
+            f"{host.name}:{path}": contents(data)
             for host in self._world.hosts.all()
             for path in host.disk.paths
-            if isinstance(found := host.disk.read(path), DataDirectory) and not found.empty
+            if isinstance(data := host.disk.read(path), DataDirectory) and not data.empty
         }
 
-    def _sound(self, record: Record | None, alive: set[str]) -> bool:
-        """Whether a member that runs has data that a new cluster can be made of."""
+    def _has_usable_survivor(self, record: Record | None, alive: set[str]) -> bool:
+        """Return whether a running member has data from which the cluster can be reseeded."""
         members = record.members if record is not None else ()
         tasks = [t.id for m in members for t in m.tasks if t.id in alive]
         for task_id in tasks:
@@ -474,16 +490,16 @@ class Observer:
             if executor is None or (model := executor.core.model).spec is None:
                 continue
             path = f"{model.settings.sandbox}/{model.data_directory}"
-            found = executor.container.host.disk.read(path)
-            if isinstance(found, DataDirectory) and _can_be_forced(found):
+            data = executor.container.host.disk.read(path)
+            if isinstance(data, DataDirectory) and _can_be_seed(data):
                 return True
         return False
 
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
-        """What the leader of the recorded cluster, if it has a quorum, has applied."""
-        books = self._world.books
+        """Return the keys that the recorded cluster's leader has applied, or None without one."""
+        ledger = self._world.books
         token = (
-            record.cluster_token_for(books.first_generation(record.generation)) if record else ""
+            record.cluster_token_for(ledger.first_generation(record.generation)) if record else ""
         )
         leaders = [
             p
@@ -495,19 +511,20 @@ class Observer:
         newest = max(leaders, key=lambda p: p.raft.term)
         return frozenset(newest.raft.state.keys)
 
-    def _unsaid(self) -> tuple[str, ...]:
-        """Executors that live, whose agent holds another state than the one they last said."""
-        found = []
+    def _undelivered_updates(self) -> tuple[str, ...]:
+        """Describe the tasks whose agent has a different state than their executor last sent."""
+        mismatches = []
         for executor in self._world.mesos.executors():
             for task_id, task in executor.launched.items():
                 running = self._world.executors.with_task(task_id)
-                said = running.core.model.last_reported_status[0] if running is not None else ""
-                if said and task.state.value != said:
-                    found.append(f"{task_id} ({said}, the agent has {task.state.value})")
-        return tuple(found)
+                reported = running.core.model.last_reported_status[0] if running is not None else ""
+                if reported and task.state.value != reported:
+                    mismatches.append(f"{task_id} ({reported}, the agent has {task.state.value})")
+        return tuple(mismatches)
 
 
 def _keys_in_log(process: EtcdProcess) -> frozenset[str]:
+    """Return the keys that the member has applied, and those that are only in its raft log."""
     raft = process.raft
     keys = set(raft.state.keys)
     for index in range(raft.state.applied + 1, raft.log.last_index + 1):
@@ -517,13 +534,13 @@ def _keys_in_log(process: EtcdProcess) -> frozenset[str]:
     return frozenset(keys)
 
 
-def _can_be_forced(data: DataDirectory) -> bool:
-    """Whether a new cluster must be made of it.  A learner's may have nothing."""
+def _can_be_seed(data: DataDirectory) -> bool:
+    """Return whether this is a voter's intact data.  A learner may not have received any yet."""
     return not data.empty and not data.damaged and data.member_id in data.state().voters
 
 
 def contents(data: DataDirectory) -> object:
-    """Equal for the same bytes, and for no others."""
+    """Return a value that is equal only for data directories with the same contents."""
     log = data.log
     return (
         (data.member_id, data.cluster_id, data.hard_state, data.backend_index),

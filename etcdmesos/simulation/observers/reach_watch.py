@@ -23,77 +23,81 @@ if TYPE_CHECKING:
 __all__ = ["LOOKS_EVERY", "Absence", "ReachWatch"]
 
 LOOKS_EVERY = 1.0
-"""Seconds."""
 NOTICED_WITHIN = 10.0
 """Seconds that a scheduler may take to notice that something is back, and to change its plan."""
 
 
 @define
 class Absence:
-    """The latest time in which something could not be used.  Brief returns do not end it."""
+    """The latest outage of a machine, a link or the backup target.  Brief returns do not end it."""
 
     began: float = -math.inf
     ended: float = -math.inf
     lasts: bool = False
     noticed: float = NOTICED_WITHIN
-    """For how long a scheduler could have seen that it is over."""
+    """The seconds for which a scheduler could have seen that the outage has ended."""
     longest: float = 0.0
-    """Of all absences so far, in seconds."""
+    """The longest outage so far, in seconds."""
 
     def note(self, now: float, *, absent: bool, watched: float) -> None:
-        """Take in one look; `watched`: the seconds since the last one, if a scheduler could act."""
+        """Add the result of one poll.
+
+        `watched` is the number of seconds since the last poll, or 0 if no scheduler can act.
+        """
         self.lasts = absent
         if not absent:
             self.noticed += watched
             return
         if self.over:
             self.began = now
-        self.ended, self.noticed = now, 0.0
+        self.ended = now
+        self.noticed = 0.0
         self.longest = max(self.longest, self.seconds)
 
     @property
     def over(self) -> bool:
-        """Whether a scheduler has had time to notice the return."""
+        """Return whether a scheduler has had time to notice the return."""
         return self.noticed >= NOTICED_WITHIN
 
     @property
     def seconds(self) -> float:
-        """At most how long it has lasted; 0 once it is over."""
+        """Return an upper bound on the outage's duration, or 0 once it is over."""
         return 0.0 if self.over else self.ended - self.began + 2 * LOOKS_EVERY
 
 
 class ReachWatch:
-    """Looks at one world every second."""
+    """Polls the reachability of a world's machines, links and backup target every second."""
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._looked = 0.0
+        self._polled_at = 0.0
         self._absences: defaultdict[str, Absence] = defaultdict(Absence)
         self._frozen: defaultdict[str, Absence] = defaultdict(Absence)
         self._cuts: defaultdict[tuple[str, str], Absence] = defaultdict(Absence)
         self._restarted: set[Host] = set()
         world.clock.call_after(LOOKS_EVERY, self._tick)
 
-    def absence(self, place: str) -> Absence:
-        """Of a machine, or of the backup target."""
-        return self._absences[place]
+    def absence(self, endpoint: str) -> Absence:
+        """Return the latest outage of a machine, or of the backup target."""
+        return self._absences[endpoint]
 
     def can_work_together(self, hosts: tuple[str, ...]) -> bool:
-        """Whether etcds on these machines could have run and reached each other lately."""
-        alone = all(self._absences[one].over and self._frozen[one].over for one in hosts)
+        """Return whether etcds on these machines could recently run and reach each other."""
+        each_works = all(self._absences[host].over and self._frozen[host].over for host in hosts)
         pairs = itertools.combinations(sorted(set(hosts)), 2)
-        return alone and all(self._cuts[pair].over for pair in pairs if pair in self._cuts)
+        return each_works and all(self._cuts[pair].over for pair in pairs if pair in self._cuts)
 
     def _tick(self) -> None:
         self._world.clock.call_after(LOOKS_EVERY, self._tick)
         self.look()
 
     def look(self) -> None:
-        """Note how things are now."""
-        world, now = self._world, self._world.clock.now
-        watched = now - self._looked if self.scheduler_can_act() else 0.0
-        self._looked = now
-        schedulers = [one.host for one in world.schedulers]
+        """Update the outages of all machines, links and the backup target."""
+        world = self._world
+        now = self._world.clock.now
+        watched = now - self._polled_at if self.scheduler_can_act() else 0.0
+        self._polled_at = now
+        schedulers = [scheduler.host for scheduler in world.schedulers]
         frozen = self._hanging_again()
         for host in world.hosts.all():
             if host in schedulers:
@@ -112,24 +116,30 @@ class ReachWatch:
         self._absences[host.name].began -= self._world.initial_settings.reseed_timeout
 
     def restarted(self, host: Host) -> None:
-        """The scheduler has the held etcd on this machine started again."""
+        """Note that the scheduler lets the held etcd on this machine start again."""
         self._restarted.add(host)
 
     def recovered(self) -> None:
-        """The cluster is healthy, so earlier restarts excuse nothing."""
+        """Forget earlier restarts, which excuse nothing once the cluster is healthy."""
         self._restarted.clear()
 
     def _hanging_again(self) -> set[Host]:
-        """The machines where a restart has not kept etcd from hanging.  Any other etcd that hangs
-        could run if it were restarted."""
+        """Return the machines where etcd hangs even after a restart.
+
+        Any other etcd that hangs could run if it were restarted.
+        """
         world = self._world
-        held = {one.container.host for one in world.executors.running if one.core.model.record.held}
+        held = {
+            executor.container.host
+            for executor in world.executors.running
+            if executor.core.model.record.held
+        }
         paused = {process.host for process in world.etcd.processes if process.paused}
-        still = {host for host in held if self._frozen[host.name].lasts}
-        return (paused & self._restarted) | still
+        still_frozen = {host for host in held if self._frozen[host.name].lasts}
+        return (paused & self._restarted) | still_frozen
 
     def scheduler_can_act(self) -> bool:
-        """Whether a scheduler runs, and so do the master and ZooKeeper."""
+        """Return whether a scheduler runs, and so do the master and ZooKeeper."""
         world = self._world
         scheduler = world.scheduler
         return (
@@ -140,8 +150,10 @@ class ReachWatch:
         )
 
     def _reachable(self, host: Host) -> bool:
-        """Whether an order of the scheduler would be carried out there, or a task be started."""
-        world, mesos = self._world, self._world.mesos
+        """Return whether the scheduler could command an executor on `host`, or launch a task
+        there."""
+        world = self._world
+        mesos = self._world.mesos
         if not host.up:
             return False
         disk = mesos.disks.get(host.name)
@@ -153,9 +165,11 @@ class ReachWatch:
             return False
         if self._absences[host.name].lasts and not self._registered(disk.agent_id):
             return False
-        executors = [one for one in world.executors.running if one.container.host is host]
+        executors = [
+            executor for executor in world.executors.running if executor.container.host is host
+        ]
         if executors:
-            return not any(one.core.paused for one in executors)
+            return not any(executor.core.paused for executor in executors)
         return not disk.launches_to_fail and host.name not in mesos.registry.offered_elsewhere
 
     def _registered(self, agent_id: str) -> bool:
@@ -164,7 +178,8 @@ class ReachWatch:
         return agent is not None and agent.connected
 
     def _target_works(self) -> bool:
-        world, storage = self._world, self._world.storage
+        world = self._world
+        storage = self._world.storage
         assert storage is not None
         if storage.refusing or storage.stalled or storage.cutting or storage.bare:
             return False

@@ -1,7 +1,7 @@
-"""Oracles: what every run must keep, one function per invariant, judged on facts alone.
+"""Oracles are functions that check the invariants in every simulated run, using only facts.
 
-Nothing here reads a plan of the controller or changes a world.  Each function has a trace that it
-accepts and one that it refuses in `tests/simulation/oracles`.
+They never read the controller's plans or change the world.  For each oracle,
+`tests/simulation/oracles` has a trace that passes and a trace that fails.
 """
 
 from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles register themselves

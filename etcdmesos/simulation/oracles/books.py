@@ -1,7 +1,7 @@
-"""What oracles remember: what was told to each scheduler process, what is durable, what was done.
+"""The oracles' ledger tracks what each scheduler process has received, saved and sent.
 
-Nothing here reads a plan of the controller; every entry comes from a fact.  Nothing is judged here,
-but `oracle` registers the functions that do.
+Every entry comes from a fact, never from the controller's plans.  This module checks nothing, but
+its `oracle` decorator registers the functions that do.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from etcdmesos.simulation.oracles.restore_books import (
 from etcdmesos.simulation.oracles.told import RECONFIGURES, Told, hear
 
 USES = (c.Launch, c.DestroyVolumes, c.Decline)
-"""Commands after which an offer is not in hand any more."""
+"""These commands use up the offers that they name."""
 
 
 @frozen
@@ -48,34 +48,37 @@ class Running:
     member: str
     generation: int
     volume: str = ""
-    """Host and folder of the one it is on."""
+    """The host and folder of its persistent volume, or ""."""
 
 
 @frozen
 class Flip:
-    """A new cluster in the place of an old one, as it was recorded."""
+    """A reseed whose new cluster has replaced the old one in the saved record."""
 
     generation: int
-    """The new one's."""
+    """The new cluster's generation."""
     seed: Reseed
-    """The attempt, as it was recorded last."""
+    """The last saved state of the attempt."""
     told: CompletedReseed
-    """What people are told of it."""
+    """The summary that operators see."""
 
 
 def most_members(record: Record, before: Record | None = None) -> int:
-    """How many `record` may have: one more than are wanted while one is replaced that may be well,
-    and no more than `before` while the cluster is made smaller, or has back whom a restore was to
-    replace."""
+    """Return how many members `record` may have.
+
+    That is the cluster size, plus one while a running member is replaced.  It may also keep as many
+    as the previous record, `before`: during a shrink, or when an abandoned restore puts the lost
+    members back.
+    """
     joining = any(m.outside is not None and m.role is Role.LEARNER for m in record.members)
     replacing = joining or any(member.leaving for member in record.members)
-    there = (before.members or before.lost_members) if before is not None else ()
-    return max(record.target_size + replacing, len(there))
+    previous_members = (before.members or before.lost_members) if before is not None else ()
+    return max(record.target_size + replacing, len(previous_members))
 
 
 @define
 class Books:
-    """Everything the oracles of one world remember."""
+    """The history that the oracles of one world compare new facts with."""
 
     settings: Settings
     told: dict[int, Told] = field(factory=dict)
@@ -95,31 +98,30 @@ class Books:
     other_frameworks: dict[str, dict[str, Any]] = field(factory=dict)
     """By framework ID, the values of those fields for frameworks whose record was lost."""
     most_members: int = 0
-    """The most that any record allowed: what is asked of etcd may come late."""
+    """The highest `member_limit` of any saved record.  A request may reach etcd much later."""
     writer: int = 0
-    """The process that wrote what is durable."""
+    """The scheduler process that wrote the saved record."""
     written: dict[int, Record] = field(factory=dict)
-    """By process, the record it wrote last."""
     writer_of_epoch: dict[int, int] = field(factory=dict)
     launched: dict[str, int] = field(factory=dict)
-    """Task ids ever launched, and in which generation."""
+    """The generation in which each task ID was launched."""
     agent_of: dict[str, str] = field(factory=dict)
     agents: dict[str, Offer] = field(factory=dict)
-    """Agents as they were last offered to anybody: what is true of them, whatever is on record."""
+    """The last offer of each agent.  It shows the true attributes, whatever the record says."""
     generation_of: dict[str, int] = field(factory=dict)
-    """By member name, as ever recorded."""
+    """The generation of every member that was ever saved, by name."""
     directory_of: dict[str, str] = field(factory=dict)
     member_of: dict[str, str] = field(factory=dict)
-    """By data directory."""
+    """The member that owns each data directory."""
     with_data: set[str] = field(factory=set)
-    """Members whose etcd ran long enough to have some."""
+    """Members whose etcd has run long enough to have data."""
     collected: set[str] = field(factory=set)
-    """Sandboxes that agents have deleted, with their hosts."""
+    """Sandboxes that agents have deleted, as "host:path"."""
     generation_of_token: dict[str, int] = field(factory=dict)
     caught_up: set[str] = field(factory=set)
     """Ids of learners that once had caught up with their leader."""
     left: set[str] = field(factory=set)
-    """Names of members that were on record and are not any more."""
+    """The names of members that have left the saved record."""
     last_members: dict[str, set[str]] = field(factory=dict)
     """By cluster ID, the members that left only because a reseed or restore replaced it."""
     running: dict[str, Running] = field(factory=dict)
@@ -129,17 +131,17 @@ class Books:
     acknowledged: dict[str, f.WriteAcknowledged] = field(factory=dict)
     """Acknowledged writes by key."""
     seeds: dict[int, Reseed] = field(factory=dict)
-    """By generation, every attempt that was on record as seeding."""
+    """Every reseed attempt that was saved in the seeding stage, by generation."""
     flips: dict[int, Flip] = field(factory=dict)
-    """By the generation that ended, how a reseed ended it."""
+    """The reseeds that took effect, by the generation that they replaced."""
     ended_by_force: set[str] = field(factory=set)
-    """Executors that were on record as not having confirmed a hold."""
+    """Executors that the record has listed as not confirming a hold.  They may be killed."""
     failing: set[str] = field(factory=set)
     """Executors that have said that their etcd keeps failing: a new task may cure that."""
     readers: set[str] = field(factory=set)
     """Tasks that were launched to keep or read a copy, and that never start etcd on it."""
     aside: dict[str, object] = field(factory=dict)
-    """By host and path, what lies in the data that were set aside."""
+    """The contents of the data directories that were set aside, by "host:path"."""
     certified_by: dict[str, int] = field(factory=dict)
     """By executor, the highest epoch that has sent it a certificate."""
     data: DataBooks = field(factory=DataBooks)
@@ -149,20 +151,23 @@ class Books:
     log: LogBooks = field(factory=LogBooks)
     proxy: ProxyBooks = field(factory=ProxyBooks)
     checks: dict[str, int] = field(factory=dict)
-    """How often each oracle judged."""
+    """The number of facts that each oracle has checked."""
     phases: dict[str, int] = field(factory=dict)
-    """Phases entered."""
+    """The number of times that a scheduler has entered each phase."""
 
     def to(self, process: int) -> Told:
-        """What this scheduler process was told."""
-        told = self.told.get(process)
-        if told is None:
-            told = self.told[process] = Told(leads=not self.settings.elected)
-        return told
+        """Return what the scheduler process knows.  A new process knows nothing."""
+        knowledge = self.told.get(process)
+        if knowledge is None:
+            knowledge = self.told[process] = Told(leads=not self.settings.elected)
+        return knowledge
 
     def record_of(self, process: int) -> Record | None:
-        """What it may go by when it lets go of a command: the record it wrote last, which another
-        one may have taken over meanwhile; or what is durable, if it never wrote one."""
+        """Return the record on which a scheduler process may base its commands.
+
+        That is the last record it wrote, even if another scheduler has taken over since.  If it has
+        written none, it is the saved record.
+        """
         return self.written.get(process, self.durable)
 
     def first_generation(self, generation: int) -> int:
@@ -176,271 +181,277 @@ class Books:
 
     def is_rebuild(self, fact: f.Stored) -> bool:
         """Return whether this is the first save of a rebuilt record."""
-        rebuilt = self.to(fact.process).rebuilt_epoch
-        return 0 < rebuilt == fact.record.epoch and rebuilt not in self.writer_of_epoch
+        rebuilt_epoch = self.to(fact.process).rebuilt_epoch
+        return 0 < rebuilt_epoch == fact.record.epoch and rebuilt_epoch not in self.writer_of_epoch
 
     def may_be_killed(self, task_id: str) -> bool:
         """Return whether a member's task may be killed without a saved removal or restart."""
         return task_id in self.ended_by_force | self.failing | self.readers
 
-    # Taking facts in: before the oracles judge them, what was heard; after that, what was done.
-
     def hear(self, fact: f.Fact) -> None:
-        """Take in what a fact says was told to somebody."""
+        """Note what a scheduler has learned from `fact`.  This runs before the oracles."""
         if isinstance(fact, f.Stepped):
             hear(self.to(fact.process), fact, self.settings)
             if isinstance(fact.event, TOLD_OF_RESTORES):
-                self.restores.heard(fact.process, fact, self._acknowledged())
+                self.restores.heard(fact.process, fact, self._last_acknowledged_revision())
             if isinstance(fact.event, e.OffersReceived):
                 self.agents |= {offer.agent_id: offer for offer in fact.event.offers}
             if any(isinstance(command, ReadCatalogue) for command in fact.step.commands):
-                told = self.to(fact.process)
-                told.listing_asked_at = min(told.listing_asked_at, fact.now)
+                knowledge = self.to(fact.process)
+                knowledge.listing_asked_at = min(knowledge.listing_asked_at, fact.now)
             if fact.step.model.phase != fact.before.phase:
                 phase = fact.step.model.phase
                 self.phases[phase] = self.phases.get(phase, 0) + 1
         elif isinstance(fact, f.Stored):
             lost_saves.before_save(self, fact)
 
-    def _acknowledged(self) -> int:
-        """The newest revision of the cluster in force that a client has heard of."""
-        ours = self.first_generation(self.durable.generation) if self.durable is not None else 0
+    def _last_acknowledged_revision(self) -> int:
+        """Return the highest revision that the current cluster has acknowledged to a client."""
+        current = self.first_generation(self.durable.generation) if self.durable is not None else 0
         writes = self.acknowledged.values()
-        known = [w.revision for w in writes if self.generation_of_token.get(w.token) == ours]
-        return max(known, default=0)
+        revisions = [w.revision for w in writes if self.generation_of_token.get(w.token) == current]
+        return max(revisions, default=0)
 
     def note(self, fact: f.Fact) -> None:
-        """Take in what a fact says was done."""
-        note = _NOTES.get(type(fact))
-        if note is not None:
-            note(self, fact)
+        """Note the effects of `fact`.  This runs after the oracles."""
+        handler = _FACT_HANDLERS.get(type(fact))
+        if handler is not None:
+            handler(self, fact)
 
 
-def _stepped(books: Books, fact: f.Stepped) -> None:
-    told = books.to(fact.process)
-    books.damage.stepped(fact)
+def _note_step(ledger: Books, fact: f.Stepped) -> None:
+    """Note the backups that a step finishes, the offers it uses and the kills it requests."""
+    knowledge = ledger.to(fact.process)
+    ledger.damage.stepped(fact)
     if isinstance(fact.event, e.BackupVerified):
-        books.backups.over(fact.process, fact.event.manifest.name)
+        ledger.backups.over(fact.process, fact.event.manifest.name)
     elif isinstance(fact.event, e.CommandFailed) and isinstance(
         fact.event.command, c.AbandonBackup
     ):
-        # Given up all the same; what is left of it at the target goes later.
-        books.backups.over(fact.process, fact.event.command.name)
+        # The backup is abandoned even so.  Its files at the target are deleted later.
+        ledger.backups.over(fact.process, fact.event.command.name)
     for command in fact.step.commands:
         if isinstance(command, USES):
-            told.offered -= set(command.offer_ids)
+            knowledge.offered -= set(command.offer_ids)
         elif isinstance(command, c.Kill):
-            told.asked[command.task_id] = fact.now
-            told.asked_first.setdefault(command.task_id, fact.now)
+            knowledge.asked[command.task_id] = fact.now
+            knowledge.asked_first.setdefault(command.task_id, fact.now)
 
 
-def _released(books: Books, fact: f.Released) -> None:
-    told = books.to(fact.process)
-    books.damage.released(fact, told)
-    books.backups.released(fact, books.record_of(fact.process))
+def _note_command(ledger: Books, fact: f.Released) -> None:
+    """Note a command that a scheduler has sent, such as a membership change or a launch."""
+    knowledge = ledger.to(fact.process)
+    ledger.damage.released(fact, knowledge)
+    ledger.backups.released(fact, ledger.record_of(fact.process))
     if isinstance(fact.command, RECONFIGURES):
-        told.changing, told.listing_stands = fact.command, False
-        told.asked_since_write = True
+        knowledge.changing = fact.command
+        knowledge.listing_stands = False
+        knowledge.asked_since_write = True
         if isinstance(fact.command, c.AddLearner):
-            told.added.add(fact.command.member)
+            knowledge.added.add(fact.command.member)
     elif isinstance(fact.command, c.Launch):
-        generation = books.durable.generation if books.durable else 0
+        generation = ledger.durable.generation if ledger.durable else 0
         for task in fact.command.tasks:
-            told.launched.add(task.id)
-            books.launched[task.id] = generation
-            books.agent_of[task.id] = task.agent_id
+            knowledge.launched.add(task.id)
+            ledger.launched[task.id] = generation
+            ledger.agent_of[task.id] = task.agent_id
             spec = MemberSpec.from_json(task.data)
             if spec.restores and spec.data_from:
-                books.readers.add(task.id)
+                ledger.readers.add(task.id)
 
 
-def _stored(books: Books, fact: f.Stored) -> None:
-    books.proxy.note_save(fact.record.cluster_id, rebuilt=books.is_rebuild(fact))
-    before = books.durable
+def _note_save(ledger: Books, fact: f.Stored) -> None:
+    """Note a newly saved record, and how it differs from the previous one."""
+    ledger.proxy.note_save(fact.record.cluster_id, rebuilt=ledger.is_rebuild(fact))
+    before = ledger.durable
     if before is not None:
         kept = {m.name for m in (*fact.record.members, *fact.record.lost_members)}
-        left = {m.name for m in before.members} - kept
-        books.left |= left
+        removed = {m.name for m in before.members} - kept
+        ledger.left |= removed
         if before.served and before.generation != fact.record.generation:
-            books.last_members[before.cluster_id] = left
-    books.most_members = max(books.most_members, most_members(fact.record))
-    books.durable, books.writer = fact.record, fact.process
-    books.written[fact.process] = fact.record
-    books.to(fact.process).asked_since_write = False
-    books.generation_of_cluster.setdefault(fact.record.cluster_id, fact.record.generation)
-    books.writer_of_epoch.setdefault(fact.record.epoch, fact.process)
+            ledger.last_members[before.cluster_id] = removed
+    ledger.most_members = max(ledger.most_members, most_members(fact.record))
+    ledger.durable = fact.record
+    ledger.writer = fact.process
+    ledger.written[fact.process] = fact.record
+    ledger.to(fact.process).asked_since_write = False
+    ledger.generation_of_cluster.setdefault(fact.record.cluster_id, fact.record.generation)
+    ledger.writer_of_epoch.setdefault(fact.record.epoch, fact.process)
     for member in fact.record.members:
-        books.generation_of[member.name] = member.generation
+        ledger.generation_of[member.name] = member.generation
     if fact.record.move is not None:
-        books.generation_of_token.setdefault(fact.record.cluster_token, fact.record.generation)
-    books.damage.stored(fact.record)
-    _note_reseed(books, before, fact.record)
-    _note_restore(books, before, fact.record)
+        ledger.generation_of_token.setdefault(fact.record.cluster_token, fact.record.generation)
+    ledger.damage.stored(fact.record)
+    _note_reseed(ledger, before, fact.record)
+    _note_restore(ledger, before, fact.record)
 
 
-def _note_reseed(books: Books, before: Record | None, after: Record) -> None:
+def _note_reseed(ledger: Books, before: Record | None, after: Record) -> None:
+    """Note a reseed's progress between two saved records."""
     if before is not None and before.reseed is not None and before.generation != after.generation:
-        told = after.reseeds[-1] if after.reseeds else None
-        if told is not None and told.generation == after.generation:
-            flip = Flip(after.generation, before.reseed, told)
-            books.flips[books.first_generation(before.generation)] = flip
+        report = after.reseeds[-1] if after.reseeds else None
+        if report is not None and report.generation == after.generation:
+            committed = Flip(after.generation, before.reseed, report)
+            ledger.flips[ledger.first_generation(before.generation)] = committed
     reseed = after.reseed
     if reseed is None:
         return
     if reseed.stage is ReseedStage.SEEDING:
-        if reseed.generation not in books.seeds:
-            writer = books.to(books.writer)
+        if reseed.generation not in ledger.seeds:
+            writer = ledger.to(ledger.writer)
             writer.seeding_at = writer.now
-        books.seeds[reseed.generation] = reseed
+        ledger.seeds[reseed.generation] = reseed
     for member in after.members:
         if member.name in reseed.disobedient:
-            books.ended_by_force |= {task.executor_id for task in member.tasks}
+            ledger.ended_by_force |= {task.executor_id for task in member.tasks}
 
 
-def _note_restore(books: Books, before: Record | None, after: Record) -> None:
+def _note_restore(ledger: Books, before: Record | None, after: Record) -> None:
+    """Note a restore's progress between two saved records."""
     restore = after.restore
     if restore is not None and restore.stage is RestoreStage.SEEDING:
-        known = before.restore if before is not None else None
-        if known is None or known.stage is not RestoreStage.SEEDING:
-            writer = books.to(books.writer)
+        previous = before.restore if before is not None else None
+        if previous is None or previous.stage is not RestoreStage.SEEDING:
+            writer = ledger.to(ledger.writer)
             writer.seeding_at = writer.now
-    books.restores.stored(before, after)
+    ledger.restores.stored(before, after)
 
 
-def _erased(books: Books, _: f.Erased) -> None:
-    books.durable = None
+def _note_record_erased(ledger: Books, _: f.Erased) -> None:
+    ledger.durable = None
 
 
-def _etcd_started(books: Books, fact: f.EtcdStarted) -> None:
-    books.running[fact.executor] = Running(
+def _note_etcd_start(ledger: Books, fact: f.EtcdStarted) -> None:
+    ledger.running[fact.executor] = Running(
         fact.directory.partition(":")[0], fact.member, fact.generation, fact.volume
     )
-    books.started.add(fact.executor)
+    ledger.started.add(fact.executor)
     if fact.cluster_id:
-        books.with_data.add(fact.member)
-        books.generation_of_cluster.setdefault(fact.cluster_id, fact.generation)
-    books.directory_of.setdefault(fact.member, fact.directory)
-    books.member_of.setdefault(fact.directory, fact.member)
-    books.generation_of_token.setdefault(fact.token, fact.generation)
+        ledger.with_data.add(fact.member)
+        ledger.generation_of_cluster.setdefault(fact.cluster_id, fact.generation)
+    ledger.directory_of.setdefault(fact.member, fact.directory)
+    ledger.member_of.setdefault(fact.directory, fact.member)
+    ledger.generation_of_token.setdefault(fact.token, fact.generation)
 
 
-def _etcd_ended(books: Books, fact: f.EtcdEnded) -> None:
-    ended = books.running.pop(fact.executor, None)
-    if ended is not None:
-        books.with_data.add(ended.member)
+def _note_etcd_exit(ledger: Books, fact: f.EtcdEnded) -> None:
+    etcd = ledger.running.pop(fact.executor, None)
+    if etcd is not None:
+        ledger.with_data.add(etcd.member)
 
 
-def _update_sent(books: Books, fact: f.UpdateSent) -> None:
+def _note_status_update(ledger: Books, fact: f.UpdateSent) -> None:
     if fact.failing:
-        books.failing.add(fact.executor)
+        ledger.failing.add(fact.executor)
 
 
-def _caught_up(books: Books, fact: f.LearnerCaughtUp) -> None:
-    books.caught_up.add(fact.member)
+def _note_learner_caught_up(ledger: Books, fact: f.LearnerCaughtUp) -> None:
+    ledger.caught_up.add(fact.member)
 
 
-def _acknowledged(books: Books, fact: f.WriteAcknowledged) -> None:
-    books.acknowledged[fact.key] = books.data.revisions[fact.revision] = fact
-    books.data.written_to.add(fact.cluster)
+def _note_acknowledged_write(ledger: Books, fact: f.WriteAcknowledged) -> None:
+    ledger.acknowledged[fact.key] = ledger.data.revisions[fact.revision] = fact
+    ledger.data.written_to.add(fact.cluster)
 
 
-def _loss_accepted(books: Books, fact: f.LossAccepted) -> None:
-    books.data.accept(fact)
+def _note_accepted_loss(ledger: Books, fact: f.LossAccepted) -> None:
+    ledger.data.accept(fact)
 
 
-def _order_heard(books: Books, fact: f.OrderHeard) -> None:
+def _note_certificate(ledger: Books, fact: f.OrderHeard) -> None:
     if fact.certifies:
-        known = books.certified_by.get(fact.executor, 0)
-        books.certified_by[fact.executor] = max(known, fact.epoch)
+        highest_epoch = ledger.certified_by.get(fact.executor, 0)
+        ledger.certified_by[fact.executor] = max(highest_epoch, fact.epoch)
 
 
 def sandbox_of(path: str) -> str:
-    """The sandbox in which a data directory lies, wherever it is there."""
+    """Return the sandbox that contains a data directory, whether in use or set aside."""
     return path.partition("/data/")[0].partition("/aside/")[0]
 
 
-def _collected(books: Books, fact: f.SandboxCollected) -> None:
-    books.collected.add(fact.path)
-    books.aside = {k: v for k, v in books.aside.items() if sandbox_of(k) != fact.path}
+def _note_sandbox_deleted(ledger: Books, fact: f.SandboxCollected) -> None:
+    ledger.collected.add(fact.path)
+    ledger.aside = {k: v for k, v in ledger.aside.items() if sandbox_of(k) != fact.path}
 
 
-def _moved(books: Books, fact: f.DataMoved) -> None:
+def _note_data_moved(ledger: Books, fact: f.DataMoved) -> None:
     source, target = f"{fact.host}:{fact.source}", f"{fact.host}:{fact.target}"
     if sandbox_of(source) != sandbox_of(target):
-        # Another task goes on from it.
+        # Another task takes the data over.
         member = fact.target.rpartition("/")[2]
-        books.directory_of[member], books.member_of[target] = target, member
-    books.aside.pop(f"{fact.host}:{fact.source}", None)
+        ledger.directory_of[member] = target
+        ledger.member_of[target] = member
+    ledger.aside.pop(f"{fact.host}:{fact.source}", None)
     if "/aside/" in fact.target:
-        books.aside[f"{fact.host}:{fact.target}"] = fact.content
+        ledger.aside[f"{fact.host}:{fact.target}"] = fact.content
 
 
-def _backup_counts(books: Books, fact: f.BackupCounts) -> None:
+def _note_backup_completed(ledger: Books, fact: f.BackupCounts) -> None:
     if is_regular(fact.manifest):
-        books.log.backed_up_at.append(fact.now)
+        ledger.log.backed_up_at.append(fact.now)
     if fact.sound:
-        books.restores.counting[fact.manifest.name] = fact.manifest
+        ledger.restores.counting[fact.manifest.name] = fact.manifest
     if fact.manifest.survivor:
-        books.backups.survivors.add(fact.manifest.name)
+        ledger.backups.survivors.add(fact.manifest.name)
 
 
-def _backup_found(books: Books, fact: f.BackupFound) -> None:
-    books.restores.counting[fact.manifest.name] = fact.manifest
+def _note_existing_backup(ledger: Books, fact: f.BackupFound) -> None:
+    ledger.restores.counting[fact.manifest.name] = fact.manifest
 
 
-def _backup_removed(books: Books, fact: f.BackupRemoved) -> None:
-    books.restores.counting.pop(fact.name, None)
+def _note_backup_removed(ledger: Books, fact: f.BackupRemoved) -> None:
+    ledger.restores.counting.pop(fact.name, None)
 
 
-def _segment_arrived(books: Books, fact: f.SegmentArrived) -> None:
+def _note_empty_segment(ledger: Books, fact: f.SegmentArrived) -> None:
     if not fact.written:
-        books.log.empty_at.setdefault(fact.backup, []).append(fact.now)
+        ledger.log.empty_at.setdefault(fact.backup, []).append(fact.now)
 
 
-def _reopen_forced(books: Books, _: f.ReopenForced) -> None:
-    books.log.forced_open = True
+def _note_forced_reopen(ledger: Books, _: f.ReopenForced) -> None:
+    ledger.log.forced_open = True
 
 
-def _moment_built(books: Books, fact: f.MomentBuilt) -> None:
-    books.log.built[fact.sha256] = fact
+def _note_snapshot_built(ledger: Books, fact: f.MomentBuilt) -> None:
+    ledger.log.built[fact.sha256] = fact
 
 
-def _restored(books: Books, fact: f.DataRestored) -> None:
-    books.restores.restored[fact.generation] = fact
+def _note_data_restored(ledger: Books, fact: f.DataRestored) -> None:
+    ledger.restores.restored[fact.generation] = fact
 
 
-_NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
-    f.Stepped: _stepped,
-    f.Released: _released,
-    f.Stored: _stored,
-    f.Erased: _erased,
+_FACT_HANDLERS: dict[type[f.Fact], Callable[[Books, Any], None]] = {
+    f.Stepped: _note_step,
+    f.Released: _note_command,
+    f.Stored: _note_save,
+    f.Erased: _note_record_erased,
     f.RecordReplaced: lost_saves.record_replaced,
-    f.EtcdStarted: _etcd_started,
-    f.EtcdEnded: _etcd_ended,
-    f.UpdateSent: _update_sent,
-    f.LearnerCaughtUp: _caught_up,
-    f.WriteAcknowledged: _acknowledged,
-    f.ClusterBegan: lambda books, fact: books.data.began(fact),
-    f.ClusterAnnounced: lambda books, fact: books.data.announce(fact),
-    f.DamageChanged: lambda books, fact: books.damage.changed(fact),
-    f.ProxyServed: lambda books, fact: books.proxy.note_write(fact),
-    f.LossAccepted: _loss_accepted,
-    f.OrderHeard: _order_heard,
-    f.DataMoved: _moved,
-    f.SandboxCollected: _collected,
-    f.BackupCounts: _backup_counts,
-    f.BackupFound: _backup_found,
-    f.BackupRemoved: _backup_removed,
-    f.DataRestored: _restored,
-    f.SegmentArrived: _segment_arrived,
-    f.ReopenForced: _reopen_forced,
-    f.MomentBuilt: _moment_built,
+    f.EtcdStarted: _note_etcd_start,
+    f.EtcdEnded: _note_etcd_exit,
+    f.UpdateSent: _note_status_update,
+    f.LearnerCaughtUp: _note_learner_caught_up,
+    f.WriteAcknowledged: _note_acknowledged_write,
+    f.ClusterBegan: lambda ledger, fact: ledger.data.began(fact),
+    f.ClusterAnnounced: lambda ledger, fact: ledger.data.announce(fact),
+    f.DamageChanged: lambda ledger, fact: ledger.damage.changed(fact),
+    f.ProxyServed: lambda ledger, fact: ledger.proxy.note_write(fact),
+    f.LossAccepted: _note_accepted_loss,
+    f.OrderHeard: _note_certificate,
+    f.DataMoved: _note_data_moved,
+    f.SandboxCollected: _note_sandbox_deleted,
+    f.BackupCounts: _note_backup_completed,
+    f.BackupFound: _note_existing_backup,
+    f.BackupRemoved: _note_backup_removed,
+    f.DataRestored: _note_data_restored,
+    f.SegmentArrived: _note_empty_segment,
+    f.ReopenForced: _note_forced_reopen,
+    f.MomentBuilt: _note_snapshot_built,
 }
 
 
-# How oracles are registered.  An oracle is a function of (books, fact) that yields what is wrong,
-# in words; most yield nothing.  It judges facts of the kinds it names, after the books have heard
-# what was told and before they note what was done.
+# An oracle is a function of (ledger, fact) that yields a message for each violation.  It runs after
+# `Ledger.hear` and before `Ledger.note`, so the ledger already has the event that a scheduler
+# received, but not yet the fact's effects.
 
 Judgement = TypeVar("Judgement", bound=Callable[[Books, Any], Verdict])
 
@@ -462,5 +473,5 @@ def oracle(invariant: Invariant, *kinds: type[Fact]) -> Callable[[Judgement], Ju
 
 
 def registered() -> tuple[Oracle, ...]:
-    """All oracles, in the order of their definitions."""
+    """Return all oracles, in the order in which they were defined."""
     return tuple(_registered.values())

@@ -20,65 +20,75 @@ OPERATOR_DISARMS = (Code.ALARM_UNCONFIRMED, Code.ALARM_NEEDS_OPERATOR)
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def only_the_damaged_are_marked(books: Books, fact: Stored) -> Iterator[str]:
-    """A member that never had a wrong value is marked only if a majority of the voters has had the
-    same wrong values, or if etcd's alarm names it and no voter was damaged at the comparison."""
-    damage, cluster = books.damage, fact.record.cluster_id
+def only_the_damaged_are_marked(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that an intact member is not marked as corrupt.
+
+    There are two excuses: a majority of the voters has had the same wrong values, or etcd's alarm
+    names the member and no voter was damaged at the comparison.
+    """
+    damage = ledger.damage
+    cluster = fact.record.cluster_id
     if cluster in damage.spread:
         return
     for member in fact.record.members:
         if not member.corrupt or member.id in damage.marked or member.id in damage.ever:
             continue
-        if member.id not in books.to(fact.process).corrupt_alarms():
+        if member.id not in ledger.to(fact.process).corrupt_alarms():
             yield f"{member.name} is marked as corrupt, but its data is intact"
-        elif others := _overlooked(books, fact.process, cluster):
+        elif others := _overlooked_voters(ledger, fact.process, cluster):
             yield (
                 f"{member.name} is marked because the alarm names it, but the damage is in {others}"
             )
 
 
 @oracle(Invariant.CORRUPTION, Released)
-def alarms_outlast_the_damage(books: Books, fact: Released) -> Iterator[str]:
-    """CORRUPT is not disarmed while a damaged member votes, unless its damage has spread."""
-    command, record = fact.command, books.record_of(fact.process)
+def alarms_outlast_the_damage(ledger: Books, fact: Released) -> Iterator[str]:
+    """Check that CORRUPT is not disarmed while a damaged member votes, unless a majority has had
+    the same damage."""
+    command = fact.command
+    record = ledger.record_of(fact.process)
     if not isinstance(command, DisarmAlarm) or command.alarm.kind != CORRUPT or record is None:
         return
-    voters = _overlooked(books, fact.process, record.cluster_id)
-    if voters and record.cluster_id not in books.damage.spread:
+    voters = _overlooked_voters(ledger, fact.process, record.cluster_id)
+    if voters and record.cluster_id not in ledger.damage.spread:
         yield f"CORRUPT is disarmed while {voters} votes with a wrong value"
 
 
-def _overlooked(books: Books, process: int, cluster: str) -> str:
-    """The damaged voters, except those that were sound when they were compared under the alarm."""
-    damage = books.damage
+def _overlooked_voters(ledger: Books, process: int, cluster: str) -> str:
+    """Return the damaged voters that the scheduler could have found, separated by commas.
+
+    Voters that were still intact when it compared them during the alarm are left out.
+    """
+    damage = ledger.damage
     return ", ".join(
         sorted(damage.voters(cluster) & damage.at_comparison.get(process, damage.ever))
     )
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def disagreements_are_not_outvoted(books: Books, fact: Stored) -> Iterator[str]:
-    """No addition begins while the voters had different data in the last comparison: the new member
-    might get the wrong values, and make a majority for them."""
-    change, record = fact.record.change, books.durable
+def disagreements_are_not_outvoted(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that no addition begins while the voters had different data in the last comparison: the
+    new member might get the wrong values, and make a majority for them."""
+    change = fact.record.change
+    record = ledger.durable
     if change is None or change.kind is not ChangeKind.ADD or record is None:
         return
-    hashes = books.damage.hashes.get(fact.process, {})
-    values = {one.value for name, one in hashes.items() if record.member(name)}
-    if record.change is None and len(values) > 1 and books.damage.voters(record.cluster_id):
+    hashes = ledger.damage.hashes.get(fact.process, {})
+    values = {data_hash.value for name, data_hash in hashes.items() if record.member(name)}
+    if record.change is None and len(values) > 1 and ledger.damage.voters(record.cluster_id):
         yield f"{change.member} is being added while the voters' data differs"
 
 
 @oracle(Invariant.CORRUPTION, Settled)
-def damaged_members_leave(_books: Books, fact: Settled) -> Iterator[str]:
-    """At rest no damaged member votes beside a sound majority, and CORRUPT is raised only if the
-    status asks the operator to disarm it."""
+def damaged_members_leave(_ledger: Books, fact: Settled) -> Iterator[str]:
+    """Check that, at rest, no damaged member votes beside a sound majority, and CORRUPT is raised
+    only if the status asks the operator to disarm it."""
     if fact.model is not None and (problem := unrepaired(fact, fact.model)):
         yield f"{problem}; why() says: {why(fact.model, fact.now)}"
 
 
 def unrepaired(fact: Settled, model: Model) -> str:
-    """What is left of a corruption at the end of a run; "" when nothing is."""
+    """Describe the corruption that remains at the end of a run, or return ""."""
     moved_out = model.record.is_moving_out and model.record.uninstalling
     if moved_out and not any(member.corrupt for member in model.record.members):
         return ""  # the scheduler no longer manages the cluster
@@ -86,29 +96,36 @@ def unrepaired(fact: Settled, model: Model) -> str:
         return f"{', '.join(fact.damaged)} still votes with a wrong value"
     if not fact.corrupt_alarm or model.phase != "healthy":
         return ""
-    alarms = (one for one in reasons(model, fact.now) if one.code is Code.ALARM_CORRUPT)
-    told = any(step.code in OPERATOR_DISARMS for one in alarms for step in one.about["remedy"])
-    return "" if told else "CORRUPT is still raised"
+    alarms = (reason for reason in reasons(model, fact.now) if reason.code is Code.ALARM_CORRUPT)
+    asks_operator = any(
+        step.code in OPERATOR_DISARMS for reason in alarms for step in reason.about["remedy"]
+    )
+    return "" if asks_operator else "CORRUPT is still raised"
 
 
 @oracle(Invariant.CORRUPTION, BackupCounts)
-def damage_is_not_backed_up(books: Books, fact: BackupCounts) -> Iterator[str]:
-    """No backup with a wrong value counts if its member was marked when it began, or if a sound
-    majority could have shown the difference.  A leftover's snapshot only holds lost writes, and an
-    operator who names a seed accepts its data."""
-    if not fact.damaged or fact.manifest.leftover or fact.manifest.member in books.damage.accepted:
+def damage_is_not_backed_up(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+    """Check that no backup with a wrong value is accepted if the scheduler could have known.
+
+    It could if the member was marked when the backup began, or if an intact majority was there to
+    compare with.  A leftover's snapshot is exempt because it only preserves lost writes, and so is
+    a member that the operator has named as the seed.
+    """
+    if not fact.damaged or fact.manifest.leftover or fact.manifest.member in ledger.damage.accepted:
         return
-    said = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
-    if fact.damaged in books.damage.marked_before_upload:
-        yield f"{said}, which was marked as corrupt"
+    problem = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
+    if fact.damaged in ledger.damage.marked_before_upload:
+        yield f"{problem}, which was marked as corrupt"
     elif fact.comparable and not fact.manifest.survivor:
-        yield f"{said}, although an intact majority was available for comparison"
+        yield f"{problem}, although an intact majority was available for comparison"
 
 
 @oracle(Invariant.CORRUPTION, Stored)
-def the_marked_are_no_seeds(books: Books, fact: Stored) -> Iterator[str]:
-    """The data of a member that was marked becomes a seed only if an operator has named it."""
-    reseed, damage = fact.record.reseed, books.damage
+def the_marked_are_no_seeds(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that the data of a member that was marked becomes a seed only if an operator has named
+    it."""
+    reseed = fact.record.reseed
+    damage = ledger.damage
     if reseed is None or reseed.stage is not ReseedStage.SEEDING or reseed.point is not None:
         return
     seed = fact.record.member(reseed.seed)
@@ -117,12 +134,13 @@ def the_marked_are_no_seeds(books: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.CORRUPTION, DamagedDataDestroyed)
-def damaged_data_is_kept(books: Books, fact: DamagedDataDestroyed) -> Iterator[str]:
-    """The data of a member that was removed as corrupt stays for a day, unless an operator releases
-    it or uninstalls the cluster."""
-    removed_at, record = books.damage.removed_at.get(fact.member), books.durable
+def damaged_data_is_kept(ledger: Books, fact: DamagedDataDestroyed) -> Iterator[str]:
+    """Check that the data of a member that was removed as corrupt stays for a day, unless an
+    operator releases it or uninstalls the cluster."""
+    removed_at = ledger.damage.removed_at.get(fact.member)
+    record = ledger.durable
     if removed_at is None or record is None or record.uninstalling:
         return
-    if (kept := fact.now - removed_at) < books.settings.keep_for:
-        name = books.damage.marked[fact.member]
-        yield f"the data of {name} is destroyed {kept:.0f} s after its removal as corrupt"
+    if (kept_for := fact.now - removed_at) < ledger.settings.keep_for:
+        name = ledger.damage.marked[fact.member]
+        yield f"the data of {name} is destroyed {kept_for:.0f} s after its removal as corrupt"

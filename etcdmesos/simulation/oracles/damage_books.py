@@ -1,4 +1,4 @@
-"""What oracles remember of wrong values, and of what was done about them."""
+"""The part of the ledger that tracks corrupt members, and what schedulers did about them."""
 
 from __future__ import annotations
 
@@ -20,51 +20,51 @@ __all__ = ["DamageBooks"]
 
 @define
 class DamageBooks:
-    """Of all clusters in one world.  Members are given by id, unless a field says otherwise."""
+    """The corruption in all clusters of a world.  Members are etcd IDs unless stated otherwise."""
 
     present: dict[str, f.DamageChanged] = field(factory=dict)
-    """By cluster."""
+    """The current damage of each cluster."""
     ever: set[str] = field(factory=set)
     """Members that have had a wrong value."""
     spread: set[str] = field(factory=set)
     """Clusters in which a majority of the voters has had the same wrong values."""
     at_comparison: dict[int, set[str]] = field(factory=dict)
-    """By scheduler process, what `ever` held at its last comparison, if CORRUPT was raised."""
+    """By scheduler process, `ever_damaged` at its last comparison, if CORRUPT was raised then."""
     hashes: dict[int, Mapping[str, DataHash]] = field(factory=dict)
     """By scheduler process and member name, the last answer with more than one hash."""
     marked: dict[str, str] = field(factory=dict)
-    """The names of members that were saved as corrupt."""
+    """The names of the members that were saved as corrupt, by ID."""
     marked_before_upload: set[str] = field(factory=set)
-    """Those that were marked when the last backup began."""
+    """The members that were marked as corrupt when the last backup began."""
     removed_at: dict[str, float] = field(factory=dict)
     """When the removal of a marked member was first asked for."""
     accepted: set[str] = field(factory=set)
     """The names of members that an operator has asked to reseed from."""
 
     def voters(self, cluster: str) -> set[str]:
-        """The voters that have a wrong value now."""
+        """Return the cluster's voters that have a wrong value now."""
         fact = self.present.get(cluster)
         return set() if fact is None else fact.damage.keys() & fact.voters
 
     def changed(self, fact: f.DamageChanged) -> None:
-        """Take in which members have wrong values."""
+        """Note which members have wrong values, and whether a majority has the same ones."""
         self.present[fact.cluster] = fact
         self.ever |= fact.damage.keys()
-        alike = Counter(fact.damage[one] for one in self.voters(fact.cluster))
-        if has_quorum(max(alike.values(), default=0), len(fact.voters)):
+        voters_per_damage = Counter(fact.damage[voter] for voter in self.voters(fact.cluster))
+        if has_quorum(max(voters_per_damage.values(), default=0), len(fact.voters)):
             self.spread.add(fact.cluster)
 
     def stepped(self, fact: f.Stepped) -> None:
-        """Take in an operator's request, or the members' hashes."""
+        """Note the members' hashes, or an operator's request for a reseed."""
         if isinstance(fact.event, MembersHashed) and len(fact.event.hashes) > 1:
             self.hashes[fact.process] = fact.event.hashes
         if isinstance(fact.event, ReseedAsked):
             self.accepted.add(fact.event.member)
 
-    def released(self, fact: f.Released, told: Told) -> None:
-        """Take in a scheduler's command."""
+    def released(self, fact: f.Released, knowledge: Told) -> None:
+        """Note the damage or marks at the time of a comparison, a backup or a removal."""
         command = fact.command
-        if isinstance(command, HashMembers) and told.corrupt_alarms():
+        if isinstance(command, HashMembers) and knowledge.corrupt_alarms():
             self.at_comparison[fact.process] = set(self.ever)
         elif isinstance(command, HashMembers):
             self.at_comparison.pop(fact.process, None)
@@ -79,5 +79,5 @@ class DamageBooks:
         self.removed_at = {key: at for key, at in self.removed_at.items() if key in self.marked}
 
     def stored(self, record: Record) -> None:
-        """Take in the marks of a record."""
+        """Note the members that a saved record marks as corrupt."""
         self.marked |= {member.id: member.name for member in record.members if member.corrupt}

@@ -1,4 +1,4 @@
-"""What oracles remember of clusters and of lost writes.  None of it comes from the record."""
+"""The part of the ledger that tracks clusters and lost writes.  It never reads the record."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Consent:
 
     fact: f.LossAccepted
     before: int
-    """It concerns the clusters before this position."""
+    """The number of clusters that had started.  The request covers only their writes."""
     announced: int
     """The position of the cluster that clients were directed to."""
 
@@ -26,20 +26,20 @@ class Beginning:
 
     fact: f.ClusterBegan
     position: int
-    """How many began before it."""
+    """The number of clusters that started before this one."""
     accepted: tuple[Consent, ...]
-    """The operator's requests that were in force then."""
+    """The operator's requests that applied at that time."""
 
 
 @define
 class DataBooks:
-    """Of all clusters in one world."""
+    """The succession of clusters in one world, and the losses that the operator has accepted."""
 
     clusters: dict[str, Beginning] = field(factory=dict)
     announced: f.ClusterAnnounced | None = None
     """The newest cluster that clients were directed to."""
     accepted: tuple[Consent, ...] = ()
-    """Each holds until a later cluster is announced."""
+    """The requests that apply now.  Each expires when a later cluster is announced."""
     rolled_back: set[str] = field(factory=set)
     """Keys that the operator has rolled back, if the undo had them or a fault prevented that."""
     written_to: set[str] = field(factory=set)
@@ -48,40 +48,46 @@ class DataBooks:
     """Writes by revision, since the last bootstrap: an empty cluster begins at revision 1."""
 
     def position(self, cluster: str) -> int:
-        """How many clusters began before this one."""
-        known = self.clusters.get(cluster)
-        return known.position if known is not None else 0
+        """Return how many clusters started before this one, or 0 if it is unknown."""
+        start = self.clusters.get(cluster)
+        return start.position if start is not None else 0
 
     def began(self, fact: f.ClusterBegan) -> None:
-        """Take in a new cluster."""
+        """Note a new cluster."""
         self.clusters[fact.cluster] = Beginning(fact, len(self.clusters), self.accepted)
         if not fact.seeded:
             self.revisions.clear()
 
     def announce(self, fact: f.ClusterAnnounced) -> None:
-        """Take in that a cluster has replaced the ones before it."""
+        """Note that a cluster has replaced all earlier ones, and expire the requests for that."""
         census = self.clusters[fact.cluster].fact.census
         self.rolled_back -= self.clusters[fact.cluster].fact.keys
         if self.has_accepted("restore -over-living"):
             self.rolled_back |= census.undo | census.uncopyable
-        self.announced, position = fact, self.position(fact.cluster)
-        self.accepted = tuple(one for one in self.accepted if one.before > position)
+        self.announced = fact
+        position = self.position(fact.cluster)
+        self.accepted = tuple(consent for consent in self.accepted if consent.before > position)
 
     def accept(self, fact: f.LossAccepted) -> None:
-        """Take in an operator's request."""
+        """Note an operator's request that may lose writes, or its cancellation."""
         if fact.request == "restore -cancel":
-            self.accepted = tuple(x for x in self.accepted if x.fact.request != "restore")
+            self.accepted = tuple(
+                consent for consent in self.accepted if consent.fact.request != "restore"
+            )
             return
         announced = self.position(self.announced.cluster) if self.announced else -1
         self.accepted += (Consent(fact, len(self.clusters), announced),)
 
     def has_accepted(self, request: str) -> bool:
-        """Whether such a request is in force."""
+        """Return whether an operator's request of this kind still applies."""
         return any(consent.fact.request == request for consent in self.accepted)
 
     def is_given_up(self, write: f.WriteAcknowledged) -> bool:
-        """Whether the announced cluster began without this write of an earlier one.  The loss was
-        judged then, or the earlier cluster took the write while it was cut off."""
+        """Return whether the announced cluster started without this write of an earlier cluster.
+
+        Either that loss was checked then, or the earlier cluster took the write while it was cut
+        off.
+        """
         if self.announced is None:
             return False
         beginning = self.clusters[self.announced.cluster]

@@ -12,16 +12,19 @@ from etcdmesos.simulation.oracles.told import FRESH_INTERVALS
 
 
 @oracle(Invariant.HEADLINE, HeadlineRead)
-def the_headline_is_true(books: Books, fact: HeadlineRead) -> Iterator[str]:
-    """Once the probes have had time, the headline says whether clients can write.  Only a scheduler
-    that cannot probe the members, or whose record a fault has made outdated, may say that it does
-    not know."""
-    settings, said = books.settings, fact.said
+def the_headline_is_true(ledger: Books, fact: HeadlineRead) -> Iterator[str]:
+    """Check that the first line of `status` says whether clients can write, after a probe delay.
+
+    It may say "unknown" only if the scheduler cannot probe the members, or if a fault has made its
+    record outdated.
+    """
+    settings = ledger.settings
+    headline = fact.said
     delay = FRESH_INTERVALS * settings.probe_interval + 2 * settings.probe_patience
-    if fact.lasted <= delay or said.writable is fact.writable:
+    if fact.lasted <= delay or headline.writable is fact.writable:
         return
-    can_know = fact.can_probe and not (fact.record_outdated and books.record_replaced)
-    if said.writable is None and (said.state is not State.UNKNOWN or not can_know):
+    can_know = fact.can_probe and not (fact.record_outdated and ledger.record_replaced)
+    if headline.writable is None and (headline.state is not State.UNKNOWN or not can_know):
         return
     truth = f"{'able' if fact.writable else 'unable'} to write for {fact.lasted:.0f} s"
-    yield f"the headline says {said.state.value}, and clients have been {truth}"
+    yield f"the headline says {headline.state.value}, and clients have been {truth}"

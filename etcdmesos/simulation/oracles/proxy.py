@@ -9,36 +9,36 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, oracle
 
 SERVES_WITHIN = 90.0
-"""Seconds.  A request to a silent master takes 40 s, and the proxy repeats it up to 30 s later."""
+"""A request to a silent master takes 40 s, and the proxy repeats it up to 30 s later."""
 
 
 @oracle(Invariant.PROXY, ProxyServed, Stored)
-def a_proxy_serves_only_its_cluster(books: Books, fact: ProxyServed | Stored) -> Iterator[str]:
-    """No write through the proxy reaches another framework's cluster, a seed that is then
-    abandoned, or a cluster whose successor this proxy has already served."""
+def a_proxy_serves_only_its_cluster(ledger: Books, fact: ProxyServed | Stored) -> Iterator[str]:
+    """Check that no write through the proxy reaches another framework's cluster, a seed that is
+    then abandoned, or a cluster whose successor this proxy has already served."""
     if isinstance(fact, Stored):
-        yield from _abandoned_seeds(books, fact.record.cluster_id)
+        yield from _abandoned_seeds(ledger, fact.record.cluster_id)
         return
-    committed = books.proxy.committed
-    previous = books.proxy.last_served.get(fact.process, "")
-    if fact.cluster not in books.data.clusters:
+    committed = ledger.proxy.committed
+    previous = ledger.proxy.last_served.get(fact.process, "")
+    if fact.cluster not in ledger.data.clusters:
         yield f"the proxy serves cluster {fact.cluster}, which belongs to another framework"
     elif previous in committed and fact.cluster in committed[: committed.index(previous)]:
         yield f"the proxy has gone back from cluster {previous} to the replaced {fact.cluster}"
 
 
-def _abandoned_seeds(books: Books, saved: str) -> Iterator[str]:
+def _abandoned_seeds(ledger: Books, saved: str) -> Iterator[str]:
     """Report the served seeds that never became current, once a later cluster is saved."""
-    for cluster in sorted(books.proxy.served.difference(books.proxy.committed)):
-        beginning = books.data.clusters[cluster]
-        if beginning.fact.seeded and beginning.position < books.data.position(saved):
+    for cluster in sorted(ledger.proxy.served.difference(ledger.proxy.committed)):
+        beginning = ledger.data.clusters[cluster]
+        if beginning.fact.seeded and beginning.position < ledger.data.position(saved):
             yield f"the proxy has served the seed {cluster}, which is abandoned for {saved}"
 
 
 @oracle(Invariant.PROXY, ProxyAwaited)
-def a_proxy_serves_when_its_cluster_does(_books: Books, fact: ProxyAwaited) -> Iterator[str]:
-    """Writes through the proxy reach the current cluster within 90 s, if that cluster serves, and
-    either the scheduler or the master's state identifies it."""
+def a_proxy_serves_when_its_cluster_does(_ledger: Books, fact: ProxyAwaited) -> Iterator[str]:
+    """Check that writes through the proxy reach the current cluster within 90 s, if that cluster
+    serves, and either the scheduler or the master's state identifies it."""
     if fact.seconds > SERVES_WITHIN:
         yield (
             f"cluster {fact.cluster} has served for {fact.seconds:.0f} s, but not through the "

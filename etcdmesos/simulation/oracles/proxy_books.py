@@ -1,4 +1,4 @@
-"""What oracles remember of the clusters that the proxy has served, and should have served."""
+"""The part of the ledger that tracks the proxy."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from etcdmesos.simulation import facts as f
 
 @define
 class ProxyBooks:
-    """Clusters are identified by their IDs."""
+    """The IDs of the clusters that the proxy has served, and of those that it should serve."""
 
     committed: list[str] = field(factory=list)
     """The clusters that a scheduler has saved as current.  Each has replaced those before it."""

@@ -1,6 +1,6 @@
-"""Oracles on reseeding: when it may begin, how it goes, and that nothing is destroyed by it.
+"""Oracles on reseeds: when one may begin, the order of its steps, and that it destroys nothing.
 
-What is decided is judged by what the scheduler was told; what really runs, by what was started.
+Decisions are checked against what the scheduler knew, and effects against what really runs.
 """
 
 from __future__ import annotations
@@ -36,123 +36,150 @@ from etcdmesos.simulation.oracles.told import (
     readdressed_members,
 )
 
-# 7: when it may begin
+# When a reseed may begin
 
 
 @oracle(Invariant.RESEED, Stepped)
-def the_connected_reseed(books: Books, fact: Stepped) -> Iterator[str]:
-    """An attempt begins, and goes on, only while its scheduler is connected.  The record may be
-    stored later, when it is not any more."""
-    reseed, told = fact.step.model.record.reseed, books.to(fact.process)
+def the_connected_reseed(ledger: Books, fact: Stepped) -> Iterator[str]:
+    """Check that a reseed begins or advances only while its scheduler is subscribed and elected.
+
+    This looks at the step, because the save may complete after a disconnection.
+    """
+    reseed = fact.step.model.record.reseed
+    knowledge = ledger.to(fact.process)
     if reseed is None or fact.step.save is None or not fact.before.store.loaded:
         return
-    if _goes_on(fact.before.record.reseed, reseed) and not (told.subscribed and told.leads):
+    if _reseed_advances(fact.before.record.reseed, reseed) and not (
+        knowledge.subscribed and knowledge.leads
+    ):
         yield f"a reseed is {reseed.stage.value} while the scheduler is not connected"
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str]:
-    """An attempt begins, and goes on to hold and to seed, only while nothing says that the old
-    quorum serves; unasked, only after it was watched for the time-out, or the dead leave none."""
-    before = books.durable.reseed if books.durable is not None else None
-    reseed, told, record = fact.record.reseed, books.to(fact.process), fact.record
-    if reseed is None or not _goes_on(before, reseed):
+def reseeds_only_when_quorum_is_gone(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that a reseed begins or advances only while there is no sign of the old quorum.
+
+    An automatic reseed must also wait for -reseed-timeout, unless too many members are dead for a
+    quorum.
+    """
+    before = ledger.durable.reseed if ledger.durable is not None else None
+    reseed = fact.record.reseed
+    knowledge = ledger.to(fact.process)
+    record = fact.record
+    if reseed is None or not _reseed_advances(before, reseed):
         return
     if reseed.cluster_was_serving:
         return  # see `the_living_are_set_back_when_asked`
-    dead = dead_members(told, record)
-    for name in _leaders_named(told, books, record):
+    dead = dead_members(knowledge, record)
+    for name in _members_reporting_leader(knowledge, ledger, record):
         yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
-    none_left = no_quorum(record, dead)
-    for name in sorted(told.refuse - dead) if not none_left else ():
+    quorum_impossible = no_quorum(record, dead)
+    for name in sorted(knowledge.refuse - dead) if not quorum_impossible else ():
         yield (
             f"a reseed is {reseed.stage.value}, "
             f"but {name} is running and refused to say whether there is a leader"
         )
-    age = None if told.progress_at is None else told.now - told.progress_at
-    # Where members are probed less often than that, the time-out was watched all the same.
-    lately = min(books.settings.probe_interval, books.settings.reseed_timeout)
+    age = None if knowledge.progress_at is None else knowledge.now - knowledge.progress_at
+    # The reseed timeout is long enough even if it is shorter than the probe interval.
+    min_age = min(ledger.settings.probe_interval, ledger.settings.reseed_timeout)
     # An operator need not wait for the timeout, only until later proposals have failed.
-    failing_for = 0.0 if told.progress_failed_at is None else told.now - told.progress_failed_at
-    outdated = reseed.by_operator and failing_for > books.settings.probe_patience
-    if not (none_left or outdated) and age is not None and age < lately:
+    failing_for = (
+        0.0
+        if knowledge.progress_failed_at is None
+        else knowledge.now - knowledge.progress_failed_at
+    )
+    outdated = reseed.by_operator and failing_for > ledger.settings.probe_patience
+    if not (quorum_impossible or outdated) and age is not None and age < min_age:
         yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
-    well = {m.name for m in record.members if any(task.id in told.well for task in m.tasks)}
+    healthy = {m.name for m in record.members if any(task.id in knowledge.well for task in m.tasks)}
     begins = before is None or before.stage is ReseedStage.RELEASING
-    for names in configurations(record) if begins and not none_left else ():
-        if has_quorum(len(names & well), len(names)):
+    for voters in configurations(record) if begins and not quorum_impossible else ():
+        if has_quorum(len(voters & healthy), len(voters)):
             yield (
                 "a reseed starts, "
-                f"but Mesos and the executors report {', '.join(sorted(well))} as healthy"
+                f"but Mesos and the executors report {', '.join(sorted(healthy))} as healthy"
             )
     if begins and not reseed.by_operator:
         cannot_vote = dead | readdressed_members(record)
-        yield from _too_early(books, told, none_left=no_quorum(record, cannot_vote))
+        yield from _check_automatic_start(
+            ledger, knowledge, quorum_impossible=no_quorum(record, cannot_vote)
+        )
 
 
-def _too_early(books: Books, told: Told, *, none_left: bool) -> Iterator[str]:
-    settings, watched = books.settings, told.now - told.signs_until
+def _check_automatic_start(
+    ledger: Books, knowledge: Told, *, quorum_impossible: bool
+) -> Iterator[str]:
+    """Report an automatic reseed that is disabled, or that starts before its timeout."""
+    settings = ledger.settings
+    observed_for = knowledge.now - knowledge.signs_until
     if not settings.auto_reseed:
         yield "a reseed starts automatically with -auto-reseed=false"
-    elif not none_left and watched < settings.reseed_timeout - 0.001:
+    elif not quorum_impossible and observed_for < settings.reseed_timeout - 0.001:
         yield (
-            f"a reseed starts after {watched:.1f} s of observation instead of "
+            f"a reseed starts after {observed_for:.1f} s of observation instead of "
             f"{settings.reseed_timeout:g} s"
         )
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_wait_for_data(books: Books, fact: Stored) -> Iterator[str]:
-    """No attempt begins unasked while a member that ended may be back with its data, unless that
-    was waited for."""
-    before = books.durable.reseed if books.durable is not None else None
-    reseed, told = fact.record.reseed, books.to(fact.process)
+def reseeds_wait_for_data(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that an automatic reseed waits for a member that could restart with its data."""
+    before = ledger.durable.reseed if ledger.durable is not None else None
+    reseed = fact.record.reseed
+    knowledge = ledger.to(fact.process)
     if reseed is None or reseed.by_operator or reseed.stage is not ReseedStage.MEASURING:
         return
     if before is not None and before.generation == reseed.generation:
         return
-    # Survivors name a leader that is dead for some seconds.
-    waited = told.now - told.signs_until + books.settings.reseed_timeout / 2
+    # Allow some slack, because survivors keep reporting a dead leader for a few seconds.
+    waited = knowledge.now - knowledge.signs_until + ledger.settings.reseed_timeout / 2
     for member in fact.record.members:
-        directory = books.directory_of.get(member.name, "")
+        directory = ledger.directory_of.get(member.name, "")
         if (
             member.sandbox
             and member.step in (Step.JOINING, Step.VOTER)
             and member.tasks[-1].ended not in ("", TaskState.GONE_BY_OPERATOR.value)
             and directory
-            and sandbox_of(directory) not in books.collected
+            and sandbox_of(directory) not in ledger.collected
             and not member.data_gone
-            and waited < books.settings.reseed_timeout - 0.001
+            and waited < ledger.settings.reseed_timeout - 0.001
         ):
             yield f"a reseed starts without waiting for {member.name}, whose data is in {directory}"
 
 
 @oracle(Invariant.RESEED, Stored)
-def others_are_dead_or_held(books: Books, fact: Stored) -> Iterator[str]:
-    """A seed goes on record as proven safe only when in every configuration those neither known
-    dead nor confirmed held are fewer than a quorum; unproven, only when policy or operator allow
-    it and Mesos has given all the others up."""
-    before = books.durable.reseed if books.durable is not None else None
-    record, reseed, told = fact.record, fact.record.reseed, books.to(fact.process)
-    if reseed is None or not _seeds_now(before, reseed):
+def others_are_dead_or_held(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that a seed member is chosen only when the old quorum cannot serve, or may be risked.
+
+    A reseed is proven safe if the voters that are neither dead nor held cannot form a quorum.
+    Otherwise the policy or an operator must allow it, and Mesos must report those voters as
+    unreachable.
+    """
+    before = ledger.durable.reseed if ledger.durable is not None else None
+    record = fact.record
+    reseed = fact.record.reseed
+    knowledge = ledger.to(fact.process)
+    if reseed is None or not _enters_seeding(before, reseed):
         return
     if before is not None and before.generation != reseed.generation:
         yield f"generation {reseed.generation} has a seed member, but no hold came first"
-    held = _held(told, record, reseed)
-    safe = no_quorum(record, dead_members(told, record) | held)
+    held = _held_members(knowledge, record, reseed)
+    safe = no_quorum(record, dead_members(knowledge, record) | held)
     if reseed.proven and not safe:
         yield (
             f"the reseed from {reseed.seed} is marked as proven, but the old quorum may still serve"
         )
     if safe:
         return
-    policy = books.settings.reseed_policy is ReseedPolicy.TIMEOUT and books.settings.auto_reseed
-    if not policy and not reseed.by_operator:
+    policy_allows = (
+        ledger.settings.reseed_policy is ReseedPolicy.TIMEOUT and ledger.settings.auto_reseed
+    )
+    if not policy_allows and not reseed.by_operator:
         yield f"{reseed.seed} is chosen as the seed member, but the old quorum may still serve"
     for member in record.members:
         ids = {task.id for task in member.tasks}
-        known = ids <= told.dead or member.name in held or not ids
-        if member.role is Role.VOTER and not known and not ids & told.away.keys():
+        stopped = ids <= knowledge.dead or member.name in held or not ids
+        if member.role is Role.VOTER and not stopped and not ids & knowledge.away.keys():
             yield (
                 f"{reseed.seed} is chosen as the seed member, "
                 f"but Mesos has not declared {member.name} lost"
@@ -160,64 +187,72 @@ def others_are_dead_or_held(books: Books, fact: Stored) -> Iterator[str]:
 
 
 @oracle(Invariant.RESEED, Committed)
-def the_proven_serve_alone(books: Books, fact: Committed) -> Iterator[str]:
-    """Once a seed that was called proven safe has started, the cluster in whose place it came
-    commits nothing.  One before that may serve still, if that was said of it."""
-    generation = books.generation_of_token.get(fact.token, 0)
-    for ended, flip in books.flips.items():
-        replaced = ended <= generation < flip.generation
-        if replaced and flip.seed.proven and not fact.by_hand:
+def the_proven_serve_alone(ledger: Books, fact: Committed) -> Iterator[str]:
+    """Check that a cluster commits nothing after a proven safe reseed has replaced it.
+
+    A cluster that an earlier, unproven reseed replaced may still serve.
+    """
+    generation = ledger.generation_of_token.get(fact.token, 0)
+    for old_generation, reseed in ledger.flips.items():
+        replaced = old_generation <= generation < reseed.generation
+        if replaced and reseed.seed.proven and not fact.by_hand:
             yield (
                 f"{fact.token} still commits, "
-                f"although generation {flip.generation} was marked as proven safe"
+                f"although generation {reseed.generation} was marked as proven safe"
             )
             return
 
 
 @oracle(Invariant.RESEED, Stored)
-def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
-    """The write that puts the new cluster in the old one's place says when, from whom, at which
-    revision, and whether a second one may serve."""
-    before, after = books.durable, fact.record
+def reseeds_are_told(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that the save that completes a reseed reports it correctly.
+
+    The report has the generation, the seed member, the revision, and whether the reseed was proven
+    safe.
+    """
+    before, after = ledger.durable, fact.record
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     if before.reseed.cluster_was_serving:
         return  # see `setting_back_is_told`
-    reseed, told = before.reseed, after.reseeds[-1] if after.reseeds else None
-    if told is None or told.generation != after.generation:
+    reseed = before.reseed
+    report = after.reseeds[-1] if after.reseeds else None
+    if report is None or report.generation != after.generation:
         yield f"generation {after.generation} is current, but the reseed is not reported"
         return
-    if told.proven != reseed.proven:
-        yield f"the reseed is wrongly reported as {'proven' if told.proven else 'unproven'}"
-    if told.member != reseed.seed or reseed.chosen is None:
-        yield f"the reported seed member is {told.member}, but it was {reseed.seed}"
+    if report.proven != reseed.proven:
+        yield f"the reseed is wrongly reported as {'proven' if report.proven else 'unproven'}"
+    if report.member != reseed.seed or reseed.chosen is None:
+        yield f"the reported seed member is {report.member}, but it was {reseed.seed}"
         return
     tail = reseed.chosen.tail
     committed = reseed.chosen.revision if tail is None else tail.after_revision
-    if told.revision != committed or told.highest_revision < told.revision:
-        yield f"the reported revision is {told.revision}, but the seed member had {committed}"
+    if report.revision != committed or report.highest_revision < report.revision:
+        yield f"the reported revision is {report.revision}, but the seed member had {committed}"
 
 
-# 8: hold, seed, verify
+# The steps of a reseed: hold, seed, verify
 
 
 @oracle(Invariant.SEED, Stored)
-def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
-    """The seed has the most up-to-date log of all held voters that have not failed, and are not
-    marked as corrupt."""
-    before = books.durable.reseed if books.durable is not None else None
-    record, reseed, told = fact.record, fact.record.reseed, books.to(fact.process)
-    if reseed is None or reseed.member or not _seeds_now(before, reseed):
+def the_best_is_the_seed(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that the seed has the most up-to-date log of all held voters that have not failed, and
+    are not marked as corrupt."""
+    before = ledger.durable.reseed if ledger.durable is not None else None
+    record = fact.record
+    reseed = fact.record.reseed
+    knowledge = ledger.to(fact.process)
+    if reseed is None or reseed.member or not _enters_seeding(before, reseed):
         return
     if reseed.point is not None:
-        return  # whose data is set aside does not matter
-    gone = dead_members(told, record)
+        return  # the seed comes from a backup, so the member's own log does not matter
+    dead = dead_members(knowledge, record)
     reports = {
         member.name: report
         for member in record.members
-        if member.name not in {*reseed.failures, *gone} and member.role is Role.VOTER
+        if member.name not in {*reseed.failures, *dead} and member.role is Role.VOTER
         if not member.corrupt
-        for report in [told.reports.get(member.tasks[-1].id if member.tasks else "")]
+        for report in [knowledge.reports.get(member.tasks[-1].id if member.tasks else "")]
         if report is not None and report.generation == reseed.generation
         if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING)
     }
@@ -225,46 +260,50 @@ def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
         return
     best = max(reports, key=lambda name: _log_end(reports[name]))
     if _log_end(reports[best]) > _log_end(reports[reseed.seed]):
-        have = _log_end(reports[best]), _log_end(reports[reseed.seed])
-        yield f"the log of seed member {reseed.seed} ends at {have[1]}, but {best} has {have[0]}"
+        ends = _log_end(reports[best]), _log_end(reports[reseed.seed])
+        yield f"the log of seed member {reseed.seed} ends at {ends[1]}, but {best} has {ends[0]}"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def the_held_stay_down(_books: Books, fact: EtcdStarted) -> Iterator[str]:
-    """No etcd is started on the data of a member that is held."""
+def the_held_stay_down(_ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+    """Check that no etcd is started on the data of a member that is held."""
     if fact.held:
         yield f"{fact.executor} starts etcd while its member is held"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def holds_come_before_seeds(books: Books, fact: EtcdStarted) -> Iterator[str]:
-    """When a seed that is called proven safe starts, no quorum of the old cluster runs."""
-    record, reseed = books.durable, books.seeds.get(fact.generation)
+def holds_come_before_seeds(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+    """Check that no quorum of the old cluster runs when a proven safe seed starts."""
+    record = ledger.durable
+    reseed = ledger.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
         return
-    if not books.is_attempt(fact.generation):
+    if not ledger.is_attempt(fact.generation):
         return
     running = {
-        one.member
-        for executor, one in books.running.items()
-        if executor != fact.executor and one.generation <= record.generation
+        etcd.member
+        for executor, etcd in ledger.running.items()
+        if executor != fact.executor and etcd.generation <= record.generation
     }
-    for names in configurations(record):
-        if has_quorum(len(names & running), len(names)):
+    for voters in configurations(record):
+        if has_quorum(len(voters & running), len(voters)):
             yield f"{fact.member} starts as the seed while {', '.join(sorted(running))} run"
             return
 
 
 @oracle(Invariant.SEED, EtcdStarted)
-def seeds_are_new_clusters(books: Books, fact: EtcdStarted) -> Iterator[str]:
-    """A seed starts on restored data: another cluster id, itself alone, a generation of its own; it
-    is the one on record, and no other seed runs."""
-    record = books.durable
-    if record is None or not record.served or not books.is_attempt(fact.generation):
+def seeds_are_new_clusters(ledger: Books, fact: EtcdStarted) -> Iterator[str]:
+    """Check that a seed starts with a new cluster ID, and with itself as the only voter.
+
+    It must be the saved seed member of its generation.  If it is proven safe, no other seed may
+    run.
+    """
+    record = ledger.durable
+    if record is None or not record.served or not ledger.is_attempt(fact.generation):
         return
-    if fact.generation in books.restores.attempts:
+    if fact.generation in ledger.restores.attempts:
         return  # see `restored_clusters_are_new`
-    reseed = books.seeds.get(fact.generation)
+    reseed = ledger.seeds.get(fact.generation)
     if reseed is None or reseed.seed != fact.member:
         yield (
             f"{fact.member} starts as a seed, "
@@ -275,15 +314,15 @@ def seeds_are_new_clusters(books: Books, fact: EtcdStarted) -> Iterator[str]:
         yield f"{fact.member} starts as a seed on data of cluster {fact.cluster_id or 'none'}"
     if fact.voters != 1:
         yield f"{fact.member} starts as a seed, but its data lists {fact.voters} voters"
-    for executor, one in books.running.items():
-        other = one.generation > record.generation and executor != fact.executor
-        if other and reseed.proven:
-            yield f"{fact.member} starts as a seed while {one.member} runs as one"
+    for executor, etcd in ledger.running.items():
+        is_other_seed = etcd.generation > record.generation and executor != fact.executor
+        if is_other_seed and reseed.proven:
+            yield f"{fact.member} starts as a seed while {etcd.member} runs as one"
 
 
 @oracle(Invariant.SEED, EtcdStarted, ClusterForced)
-def only_copies_are_forced(_books: Books, fact: EtcdStarted | ClusterForced) -> Iterator[str]:
-    """--force-new-cluster is only ever run on a copy."""
+def only_copies_are_forced(_ledger: Books, fact: EtcdStarted | ClusterForced) -> Iterator[str]:
+    """Check that --force-new-cluster is only ever run on a copy."""
     if isinstance(fact, ClusterForced):
         if fact.own:
             yield f"--force-new-cluster is run on {fact.path}"
@@ -292,51 +331,60 @@ def only_copies_are_forced(_books: Books, fact: EtcdStarted | ClusterForced) -> 
 
 
 @oracle(Invariant.SEED, Stored)
-def announced_when_verified(books: Books, fact: Stored) -> Iterator[str]:
-    """A new cluster takes the old one's place only once it was seen to lead itself, to list itself
-    alone, and to commit."""
-    before, after, told = books.durable, fact.record, books.to(fact.process)
+def announced_when_verified(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that a new cluster replaces the old one only after its seed member was verified.
+
+    The scheduler must have seen it be the leader, list only itself, and commit.
+    """
+    before = ledger.durable
+    after = fact.record
+    knowledge = ledger.to(fact.process)
     if before is None or before.generation == after.generation:
         return
     if before.reseed is None and under_way(before) is None:
         return
     restored = next((member.name for member in before.members), "nobody")
     name = before.reseed.seed if before.reseed is not None else restored
-    word, listing = told.words.get(name), told.listing
+    probe = knowledge.words.get(name)
+    member_list = knowledge.listing
     if [member.name for member in after.members] != [name]:
         yield f"the new cluster is recorded with members other than {name}"
-    if word is None or word.health.cluster_id in ("", before.cluster_id):
+    if probe is None or probe.health.cluster_id in ("", before.cluster_id):
         yield f"{name} is announced, but has not reported a new cluster ID"
         return
-    if word.health.leader != word.health.member_id:
+    if probe.health.leader != probe.health.member_id:
         yield f"{name} is announced, but is not the leader"
-    if listing is None or listing.cluster_id != word.health.cluster_id:
+    if member_list is None or member_list.cluster_id != probe.health.cluster_id:
         yield f"{name} is announced before its member list was read"
-    elif [entry.id for entry in listing.members] != [word.health.member_id]:
+    elif [entry.id for entry in member_list.members] != [probe.health.member_id]:
         yield f"{name} is announced, but lists other members"
-    if told.progress_of != name or told.progress_at is None or told.progress_at < told.seeding_at:
+    if (
+        knowledge.progress_of != name
+        or knowledge.progress_at is None
+        or knowledge.progress_at < knowledge.seeding_at
+    ):
         yield f"{name} is announced, but was not seen to commit"
 
 
 @oracle(Invariant.SEED, Stored)
-def attempts_have_their_own_generations(books: Books, fact: Stored) -> Iterator[str]:
-    """Every seed that is tried, and the release after it, has a generation of its own, above all
-    before."""
-    before, reseed = books.durable, fact.record.reseed
+def attempts_have_their_own_generations(ledger: Books, fact: Stored) -> Iterator[str]:
+    """Check that each reseed attempt, and each release of the holds, gets a new generation."""
+    before = ledger.durable
+    reseed = fact.record.reseed
     if before is None or reseed is None:
         return
     if reseed.generation <= before.generation:
         yield f"an attempt uses generation {reseed.generation}, but {before.generation} is current"
-    held = before.reseed is not None and before.reseed.stage is not ReseedStage.RELEASING
-    again = before.reseed is not None and before.reseed.generation == reseed.generation
-    if reseed.stage is ReseedStage.RELEASING and held and again:
+    was_holding = before.reseed is not None and before.reseed.stage is not ReseedStage.RELEASING
+    same_generation = before.reseed is not None and before.reseed.generation == reseed.generation
+    if reseed.stage is ReseedStage.RELEASING and was_holding and same_generation:
         yield f"a release reuses generation {reseed.generation} of the holds before it"
-    if reseed.generation in books.forgotten_generations:
+    if reseed.generation in ledger.forgotten_generations:
         return
-    known = books.seeds.get(reseed.generation)
-    if known is not None and reseed.seed not in ("", known.seed):
-        yield f"{known.seed} and {reseed.seed} are both seeds of generation {reseed.generation}"
-    if known is not None and reseed.stage is not ReseedStage.SEEDING:
+    earlier = ledger.seeds.get(reseed.generation)
+    if earlier is not None and reseed.seed not in ("", earlier.seed):
+        yield f"{earlier.seed} and {reseed.seed} are both seeds of generation {reseed.generation}"
+    if earlier is not None and reseed.stage is not ReseedStage.SEEDING:
         yield (
             f"a reseed is {reseed.stage.value} in generation {reseed.generation}, "
             "which already had a seed member"
@@ -345,29 +393,32 @@ def attempts_have_their_own_generations(books: Books, fact: Stored) -> Iterator[
 
 @oracle(Invariant.SEED, DataMoved, DataRemoved, Settled)
 def what_is_set_aside_is_kept(
-    books: Books, fact: DataMoved | DataRemoved | Settled
+    ledger: Books, fact: DataMoved | DataRemoved | Settled
 ) -> Iterator[str]:
-    """Data that were set aside are the same, to the byte, when they come back and at the end; only
-    what failed as a seed is removed before all has been well for a day, which no run lasts."""
+    """Check that data that was set aside is unchanged when it is moved back, and at the end.
+
+    Only a failed seed's data may be deleted.  Other data is kept until the cluster has been healthy
+    for a day, which is longer than any run.
+    """
     if isinstance(fact, DataRemoved):
-        if fact.path in books.aside and "/failed-" not in fact.path:
+        if fact.path in ledger.aside and "/failed-" not in fact.path:
             yield f"{fact.path} is removed"
         return
     if isinstance(fact, Settled):
-        for path, content in books.aside.items():
+        for path, content in ledger.aside.items():
             if fact.data.get(path) != content and "/failed-" not in path:
                 yield f"{path} {'has changed' if path in fact.data else 'is gone'}"
         return
-    kept = books.aside.get(f"{fact.host}:{fact.source}")
+    kept = ledger.aside.get(f"{fact.host}:{fact.source}")
     if kept is not None and kept != fact.content:
         yield f"{fact.source} differs from the data that was set aside"
 
 
-# What was told, made of it independently of the planner
+# These helpers interpret the scheduler's knowledge without using the planner's code.
 
 
-def _goes_on(before: Reseed | None, after: Reseed) -> bool:
-    """Whether the write begins an attempt or takes it further towards a seed."""
+def _reseed_advances(before: Reseed | None, after: Reseed) -> bool:
+    """Return whether a save begins a reseed attempt, or moves it a stage closer to seeding."""
     if after.stage is ReseedStage.RELEASING:
         return False
     if before is None or before.stage is ReseedStage.RELEASING:
@@ -375,18 +426,19 @@ def _goes_on(before: Reseed | None, after: Reseed) -> bool:
     return before.stage is not after.stage and before.stage is not ReseedStage.SEEDING
 
 
-def _seeds_now(before: Reseed | None, after: Reseed) -> bool:
-    """Whether the write is the one that says who becomes the seed of its generation."""
+def _enters_seeding(before: Reseed | None, after: Reseed) -> bool:
+    """Return whether a save is the first of its generation in the seeding stage."""
     if after.stage is not ReseedStage.SEEDING:
         return False
-    known = (before.stage, before.generation) if before is not None else None
-    return known != (after.stage, after.generation)
+    previous = (before.stage, before.generation) if before is not None else None
+    return previous != (after.stage, after.generation)
 
 
-def _held(told: Told, record: Record, reseed: Reseed) -> set[str]:
+def _held_members(knowledge: Told, record: Record, reseed: Reseed) -> set[str]:
+    """Return the members whose executors have confirmed the hold for this attempt and epoch."""
     held = set()
     for member in record.members:
-        report = told.reports.get(member.tasks[-1].id if member.tasks else "")
+        report = knowledge.reports.get(member.tasks[-1].id if member.tasks else "")
         if report is None or (report.epoch, report.generation) != (record.epoch, reseed.generation):
             continue
         if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING):
@@ -394,21 +446,21 @@ def _held(told: Told, record: Record, reseed: Reseed) -> set[str]:
     return held
 
 
-def _leaders_named(told: Told, books: Books, record: Record) -> Iterator[str]:
-    """Members that say, as of their last probe, that there is a leader which may live."""
-    limit = FRESH_INTERVALS * books.settings.probe_interval
-    gone = dead_members(told, record)
-    dead = {m.id for m in record.members if m.name in gone}
-    for name, seen in told.words.items():
-        word = seen.health
-        survives = record.member(name) is not None and name not in gone
-        ours = survives and word.cluster_id == record.cluster_id
-        lately = told.now - seen.at <= limit
-        if ours and lately and names_a_leader(word) and word.leader not in dead:
+def _members_reporting_leader(knowledge: Told, ledger: Books, record: Record) -> Iterator[str]:
+    """Yield the members that recently reported a leader that is not known to be dead."""
+    max_age = FRESH_INTERVALS * ledger.settings.probe_interval
+    dead_names = dead_members(knowledge, record)
+    dead_ids = {m.id for m in record.members if m.name in dead_names}
+    for name, probe in knowledge.words.items():
+        health = probe.health
+        survives = record.member(name) is not None and name not in dead_names
+        in_cluster = survives and health.cluster_id == record.cluster_id
+        recent = knowledge.now - probe.at <= max_age
+        if in_cluster and recent and names_a_leader(health) and health.leader not in dead_ids:
             yield name
 
 
 def _log_end(report: orders.Report) -> tuple[int, int]:
-    """The term and the index."""
-    shown = report.snapshot.applied_index if report.snapshot is not None else 0
-    return report.last_term, max(report.commit_index, report.last_index, shown)
+    """Return the term and the index of the last raft entry that an executor has reported."""
+    snapshot_index = report.snapshot.applied_index if report.snapshot is not None else 0
+    return report.last_term, max(report.commit_index, report.last_index, snapshot_index)

@@ -1,5 +1,4 @@
-"""What oracles remember of restores, and of which cluster grew from which.  Nothing is judged
-here."""
+"""The parts of the ledger that track restores, backups and the change log."""
 
 from __future__ import annotations
 
@@ -30,20 +29,19 @@ __all__ = [
 
 
 TOLD_OF_RESTORES = (BackupChecked, RestoreAsked)
-"""Events that say something of a restore."""
 
 
 @frozen
 class Grown:
-    """Of what a cluster was made, by a reseed or a restore."""
+    """The origin of the data of a cluster that a reseed or restore has created."""
 
     base: int
-    """The generation that it goes on from; 0 for another framework's backup."""
+    """The generation that the data came from, or 0 for another framework's backup."""
 
 
 @frozen
 class Attempt:
-    """One on record, and whose it is."""
+    """A saved restore, and the member on which it runs."""
 
     restore: Restore
     member: str
@@ -51,45 +49,44 @@ class Attempt:
 
 @define
 class RestoreBooks:
-    """Of all schedulers' restores."""
+    """The restores of all scheduler processes."""
 
     counting: dict[str, Manifest] = field(factory=dict)
-    """By name, the backups that count and were whole when they began to."""
+    """The backups that were intact when their manifest was written, by name."""
     checked: dict[int, set[str]] = field(factory=dict)
-    """By process, the snapshots (by SHA-256) that it was told to be sound."""
+    """The SHA-256 of the snapshots that each scheduler process has read back intact."""
     asked: set[int] = field(factory=set)
-    """Processes that the operator has ordered to restore."""
+    """The scheduler processes that have received a restore request."""
     later_flags: set[Source] = field(factory=set)
     """The operator has restarted the schedulers with these values of -restore-from."""
     asked_over_living: dict[int, int] = field(factory=dict)
-    """Processes that he last ordered to set a living cluster back, and the newest revision that had
-    been acknowledged to clients then."""
+    """By scheduler process, the highest acknowledged revision at its last rollback request."""
     set_back: set[int] = field(factory=set)
-    """Generations of clusters that took the place of living ones out of a backup."""
+    """The generations that were made from a backup while old members were still running."""
     lost: tuple[Member, ...] = ()
     """The members of the cluster that was lost, as they were when the last restore began."""
     attempts: dict[int, Attempt] = field(factory=dict)
-    """By generation."""
+    """The attempts by generation."""
     restored: dict[int, DataRestored] = field(factory=dict)
-    """By generation, what lies where the restored member's data is."""
+    """The snapshot that an executor really restored for each generation."""
     grown: dict[int, Grown] = field(factory=dict)
     """By generation, clusters that did not begin empty."""
     in_force: set[int] = field(factory=set)
-    """Generations that ever were the cluster's."""
+    """The generations that have been current at some time."""
 
     def heard(self, process: int, fact: Stepped, acknowledged: int) -> None:
-        """Take in what a scheduler process was told; `acknowledged`: the newest revision."""
+        """Note a checked backup or a restore request that a scheduler process has received."""
         event = fact.event
         if isinstance(event, BackupChecked):
             self.checked.setdefault(process, set()).add(event.point.sha256)
         elif isinstance(event, RestoreAsked):
             self.asked.add(process)
-            # A second order is refused while the first one is prepared.
+            # The scheduler rejects a second request while it prepares the first.
             if event.over_living and fact.before.pending_rollback() is None:
                 self.asked_over_living[process] = acknowledged
 
     def stored(self, before: Record | None, after: Record) -> None:
-        """Take in what became durable."""
+        """Note the attempt in a saved record, and the ancestry of a new generation."""
         self.in_force.add(after.generation)
         restore = after.restore
         if restore is not None and under_way(before) is None:
@@ -104,73 +101,71 @@ class RestoreBooks:
             point = attempt.point
             if before.reseed is not None:
                 self.set_back.add(after.generation)
-            ours = origin_in(point.name) == origin_of(after.framework_id)
-            base = generation_in(point.name) if ours else 0
+            own_backup = origin_in(point.name) == origin_of(after.framework_id)
+            base = generation_in(point.name) if own_backup else 0
             self.grown[after.generation] = Grown(base)
         elif before.reseed is not None and after.reseeds:
             self.grown[after.generation] = Grown(before.generation)
 
     def inherit(self, other: RestoreBooks) -> None:
-        """Take over what another framework's books know of the target and of the schedulers."""
+        """Take over what another framework's ledger knows of the target and the schedulers."""
         self.counting = other.counting
         self.checked = other.checked
         self.asked = other.asked
 
     def from_a_backup(self, generation: int) -> bool:
-        """Whether the cluster of that generation was made from one."""
+        """Return whether the cluster of that generation was made from a backup."""
         return generation in self.attempts or generation in self.set_back
 
     def restored_since(self, generation: int) -> bool:
-        """Whether the cluster of a later generation was made from a backup."""
-        return any(one > generation for one in self.grown if self.from_a_backup(one))
+        """Return whether the cluster of a later generation was made from a backup."""
+        return any(other > generation for other in self.grown if self.from_a_backup(other))
 
 
 def under_way(record: Record | None) -> Restore | None:
-    """The restore on record, unless it was given up."""
+    """Return the record's restore, or None if it has none or has abandoned it."""
     restore = record.restore if record is not None else None
     return None if restore is None or restore.stage is RestoreStage.FAILED else restore
 
 
-# What oracles remember of backups.  Nothing is judged here.
-
-
 @define
 class BackupBooks:
-    """Of all schedulers' backups."""
+    """The backups of all scheduler processes."""
 
     floors: dict[int, int] = field(factory=dict)
-    """By process, what had been published when it last asked for a way in."""
+    """The highest published revision when each scheduler process last prepared an upload."""
     floor_of: dict[str, int] = field(factory=dict)
-    """The same by the name of the backup, once it was ordered."""
+    """That revision for each backup that was requested from an executor, by name."""
     kept: set[str] = field(factory=set)
-    """Names of those that were ordered of snapshots in sandboxes."""
+    """The names of the backups that upload an existing snapshot from a sandbox."""
     under_way: dict[int, str] = field(factory=dict)
-    """By process, the one that was ordered and neither counts nor was given up."""
+    """By scheduler process, the requested backup that is neither verified nor abandoned."""
     survivors: set[str] = field(factory=set)
-    """Names of those that count and say that no quorum stood behind them."""
+    """The names of the verified backups that are marked as taken without a quorum."""
 
     def released(self, fact: Released, record: Record | None) -> None:
-        """Take in what a scheduler process let go of; `record`: the one it goes by."""
-        process, command = fact.process, fact.command
+        """Note a command that prepares, starts or abandons a backup.  `record` is its sender's."""
+        process = fact.process
+        command = fact.command
         if isinstance(command, PrepareUpload):
-            self.floors[process] = _published(record)
+            self.floors[process] = _min_backup_revision(record)
         elif isinstance(command, AbandonBackup):
             self.over(process, command.name)
-        elif (order := backup_order(command)) is not None:
-            self.floor_of.setdefault(order.name, self.floors.get(process, 0))
-            self.under_way[process] = order.name
-            if isinstance(order, orders.BackupKept):
-                self.kept.add(order.name)
+        elif (backup := backup_order(command)) is not None:
+            self.floor_of.setdefault(backup.name, self.floors.get(process, 0))
+            self.under_way[process] = backup.name
+            if isinstance(backup, orders.BackupKept):
+                self.kept.add(backup.name)
 
     def over(self, process: int, name: str) -> None:
-        """This one is under way no more."""
+        """Note that the backup is no longer in progress."""
         if self.under_way.get(process) == name:
             del self.under_way[process]
 
 
 @define
 class LogBooks:
-    """Of the change log."""
+    """The history of the change log."""
 
     empty_at: dict[str, list[float]] = field(factory=dict)
     """By backup, when segments without a write arrived in its folder."""
@@ -181,26 +176,28 @@ class LogBooks:
 
 
 def is_regular(backup: Manifest) -> bool:
-    """Whether it is of a serving cluster, as those are that the change log follows."""
+    """Return whether the backup is of a serving cluster.  The change log follows only those."""
     return not (backup.survivor or backup.leftover)
 
 
 def backup_order(command: Command) -> orders.Backup | None:
-    """The order of a backup that is sent by `command`, if it is one."""
+    """Return the executor's backup command inside `command`, or None.  Exports do not count."""
     if not isinstance(command, SendMessage):
         return None
-    order = orders.decode(command.data)
+    message = orders.decode(command.data)
     return (
-        order
-        if isinstance(order, orders.Backup) and order.name != export.EXPORT_FILE_NAME
+        message
+        if isinstance(message, orders.Backup) and message.name != export.EXPORT_FILE_NAME
         else None
     )
 
 
-def _published(record: Record | None) -> int:
-    """The newest revision on record that a backup has to have; 0 where revisions began anew."""
+def _min_backup_revision(record: Record | None) -> int:
+    """Return the revision that a new backup must have, or 0 if a recovery has reset revisions."""
     if record is None:
         return 0
-    made: tuple[CompletedReseed | CompletedRestore, ...] = (*record.reseeds, *record.restores)
-    began_anew = any(one.generation == record.generation and not one.bump for one in made)
-    return 0 if began_anew else record.highest_revision
+    recoveries: tuple[CompletedReseed | CompletedRestore, ...] = (*record.reseeds, *record.restores)
+    revisions_reset = any(
+        recovery.generation == record.generation and not recovery.bump for recovery in recoveries
+    )
+    return 0 if revisions_reset else record.highest_revision

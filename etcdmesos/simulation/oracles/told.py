@@ -1,6 +1,7 @@
-"""What each scheduler process was told, and what it asked for, as oracles remember it.
+"""Tracks what each scheduler process can know, so that oracles can check its decisions.
 
-Every entry comes from an event; nothing here reads a plan of the controller, and nothing is judged.
+Every entry comes from the events that it received and the commands that it sent, never from the
+controller's plans.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ RECONFIGURES = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 """Commands that change etcd's member list."""
 Reconfigures = c.AddLearner | c.PromoteLearner | c.RemoveMember
 FRESH_INTERVALS = 3
-"""Probe intervals for which a member's word counts."""
+"""A member's response to a probe is valid for this many probe intervals."""
 STUCK_SECONDS = 5.0
 """A member that is behind and applies nothing for this long does not serve."""
 CORRUPT = "CORRUPT"
@@ -54,14 +55,14 @@ class Seen:
 
 @define
 class Told:
-    """What one scheduler process was told, and what it did."""
+    """What one scheduler process has learned from its events, and what it has requested."""
 
     now: float = 0.0
-    """What its clock said when it was last told anything."""
+    """The process's clock at its last event."""
     leads: bool = True
-    """That it is the one that may act; without an election it always is."""
+    """Whether it is the elected scheduler.  Without an election, it always is."""
     failed_over: bool = False
-    """That another scheduler of its framework has subscribed."""
+    """Whether the master has reported that another scheduler of its framework subscribed."""
     catalogue: Catalogue | None = None
     """The last list of backups."""
     listing_asked_at: float = float("inf")
@@ -69,32 +70,34 @@ class Told:
     words: dict[str, Seen] = field(factory=dict)
     """The last answer of each member whose last probe was answered."""
     refuse: set[str] = field(factory=set)
-    """Members that live, and refused to say how they are when they were last asked."""
+    """Members that are running, but denied access to their last probe."""
     reports: dict[str, Report] = field(factory=dict)
-    """What each task's executor said last."""
+    """The last report from each task's executor."""
     seeding_at: float = 0.0
     """When this process last recorded that a seed is to start."""
     signs_until: float = 0.0
-    """When this process last saw the old quorum, or could not look: at least one member has to be
-    in reach for that."""
+    """The last time at which the process saw a sign of a quorum, or was unable to look for one.
+
+    It can look only while at least one member is reachable.
+    """
     reached: set[str] = field(factory=set)
-    """Tasks whose executors take orders, by their last status."""
+    """Tasks whose executors can receive commands, according to their last status."""
     asked_since_write: bool = False
-    """A change of etcd's list, since the record was last written by it."""
+    """Whether it has requested a membership change since it last saved the record."""
     subscribed: bool = False
     subscriptions: int = 0
     heard: set[str] = field(factory=set)
-    """Tasks heard of in this subscription."""
+    """Tasks whose status has arrived in this subscription."""
     state: MasterState | None = None
-    """The master's, as read in this subscription."""
+    """The master's state, if it was read in this subscription."""
     machines: tuple[MachineWindow, ...] = ()
-    """On the maintenance schedule, as last read."""
+    """The maintenance schedule, as last read."""
     offered: set[str] = field(factory=set)
-    """Offers in hand in this subscription: not used, given back or rescinded."""
+    """The offers of this subscription that were not used, declined or rescinded."""
     dead: set[str] = field(factory=set)
-    """Tasks that anybody called over, or that never began."""
+    """Tasks that Mesos, the operator or the record called terminal, or whose launch failed."""
     proven: set[str] = field(factory=set)
-    """Of those, the tasks whose end was seen, or that were recorded as ended."""
+    """The reported dead tasks that have certainly exited, and are not just presumed gone."""
     abandoned: set[str] = field(factory=set)
     """Tasks whose agent has unregistered."""
     started: set[str] = field(factory=set)
@@ -102,15 +105,14 @@ class Told:
     """Tokens of generations of which a member was seen serving."""
     launched: set[str] = field(factory=set)
     alive: set[str] = field(factory=set)
-    """Tasks that somebody last vouched for, in this subscription."""
+    """Tasks whose last status in this subscription shows that they are alive."""
     well: set[str] = field(factory=set)
-    """Tasks that were last said to run, by executors that do not say that they are unwell."""
+    """Tasks whose last status is TASK_RUNNING, and not unhealthy."""
     asked: dict[str, float] = field(factory=dict)
-    """When the end of a task was last asked for."""
+    """The time of the last KILL for each task."""
     asked_first: dict[str, float] = field(factory=dict)
-    """And when for the first time."""
     away: dict[str, float] = field(factory=dict)
-    """Tasks that nobody vouches for, and since when."""
+    """The time since which each unreachable task has been so."""
     seen: dict[str, Seen] = field(factory=dict)
     """The last successful probe of each member."""
     together: dict[str, float] = field(factory=dict)
@@ -119,280 +121,319 @@ class Told:
     """Since when each member's answers have shown a blocked database, or a lag without progress."""
     progress_at: float | None = None
     progress_of: str = ""
-    """Through which member."""
+    """The member through which the last test proposal was committed, at `progress_at`."""
     progress_failed_at: float | None = None
     """When a proposal first failed after the last one that was committed."""
     listing: MemberList | None = None
     """etcd's member list as last read."""
     listing_stands: bool = False
-    """Nothing was asked to change since that was read."""
+    """Whether no membership change has been in progress since that list was read."""
     changing: Reconfigures | None = None
-    """The change that was asked for and has not ended."""
+    """The membership change that was requested and has no outcome yet."""
     rebuilt_epoch: int = 0
     """The epoch of the last record that this process has rebuilt."""
     added: set[str] = field(factory=set)
-    """Members that were asked to be added."""
+    """Members whose addition was requested."""
 
     def saw_catch_up(self, learner: str) -> bool:
-        """Whether the learner with that id said that it had all that voters said was committed."""
-        words = [one.health for one in self.seen.values()]
-        own = next((word for word in words if word.member_id == learner), None)
-        if own is None:
+        """Return whether probes show that this learner ID has applied all the voters' commits."""
+        healths = [probe.health for probe in self.seen.values()]
+        learner_health = next((health for health in healths if health.member_id == learner), None)
+        if learner_health is None:
             return False
         voters = [
-            word for word in words if word.serving_voter and word.cluster_id == own.cluster_id
+            health
+            for health in healths
+            if health.serving_voter and health.cluster_id == learner_health.cluster_id
         ]
-        return bool(voters) and all(word.commit_index <= own.applied_index for word in voters)
+        return bool(voters) and all(
+            health.commit_index <= learner_health.applied_index for health in voters
+        )
 
     def serving_ids(self, settings: Settings) -> set[str]:
-        """The ids of members that said lately that they serve as voters."""
+        """Return the IDs of the members that recently responded as serving voters."""
         since = self.now - FRESH_INTERVALS * settings.probe_interval - 1e-6
-        words = [one.health for one in self.seen.values() if one.at >= since]
-        return {word.member_id for word in words if word.serving_voter}
+        healths = [probe.health for probe in self.seen.values() if probe.at >= since]
+        return {health.member_id for health in healths if health.serving_voter}
 
     def corrupt_alarms(self) -> set[str]:
-        """The ids in the CORRUPT alarms that members have reported."""
-        alarms = (alarm for one in self.seen.values() for alarm in one.health.alarms)
+        """Return the member IDs in the CORRUPT alarms that members have reported."""
+        alarms = (alarm for probe in self.seen.values() for alarm in probe.health.alarms)
         return {alarm.member_id for alarm in alarms if alarm.kind == CORRUPT}
 
 
-def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
-    """Take in what the event of a step told its process."""
-    event, before, told.now = fact.event, fact.before, fact.now
+def hear(knowledge: Told, fact: f.Stepped, settings: Settings) -> None:
+    """Update a scheduler's knowledge with the event that it has just processed."""
+    event = fact.event
+    before = fact.before
+    knowledge.now = fact.now
     saved = fact.step.save
     rebuilding = before.store.rebuilding and not isinstance(event, RecordLoaded)
     if rebuilding and saved is not None and saved.epoch > before.record.epoch:
-        told.rebuilt_epoch = saved.epoch
-        _take_over(told, saved)
-    take = _HEARD.get(type(event))
-    if take is not None:
-        take(told, event)
+        knowledge.rebuilt_epoch = saved.epoch
+        _learn_from_record(knowledge, saved)
+    handler = _EVENT_HANDLERS.get(type(event))
+    if handler is not None:
+        handler(knowledge, event)
     elif isinstance(event, e.MemberProbed):
-        _probed(told, event, before, settings)
+        _on_member_probed(knowledge, event, before, settings)
     elif isinstance(event, e.ProgressMade):
-        told.progress_at = told.signs_until = told.now
-        told.progress_of, told.progress_failed_at = event.member, None
-    elif isinstance(event, e.DeclareDeadAsked) and _accepted(fact):
-        # People only say so of members that they have ended.
+        knowledge.progress_at = knowledge.signs_until = knowledge.now
+        knowledge.progress_of = event.member
+        knowledge.progress_failed_at = None
+    elif isinstance(event, e.DeclareDeadAsked) and _request_accepted(fact):
+        # The simulated operator declares members dead only after stopping them.
         ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
-        told.dead |= ended
-        told.proven |= ended
+        knowledge.dead |= ended
+        knowledge.proven |= ended
     if isinstance(event, e.TaskUpdated) and event.status.dead:
         owner = before.record.member_of_task(event.status.task_id)
         if owner is not None:
-            told.words.pop(owner.name, None)  # it says nothing of what may follow
-        if no_quorum(before.record, _stopped(before.record, told.proven)):
-            told.progress_at = None  # it was made while there was one
+            knowledge.words.pop(owner.name, None)  # the probe says nothing about a later task
+        if no_quorum(before.record, _stopped_members(before.record, knowledge.proven)):
+            knowledge.progress_at = None  # that commit is from before the quorum was lost
     elif isinstance(event, e.ExecutorSaid):
-        stopped = _stopped(before.record, told.proven | _held(told, before.record))
-        if told.progress_of in stopped and no_quorum(before.record, stopped):
-            told.progress_at = None  # a seed's own would be news of another cluster
+        stopped = _stopped_members(
+            before.record, knowledge.proven | _held_tasks(knowledge, before.record)
+        )
+        if knowledge.progress_of in stopped and no_quorum(before.record, stopped):
+            # The old cluster has stopped.  A later commit through this member is a seed's.
+            knowledge.progress_at = None
 
 
-def _accepted(fact: f.Stepped) -> bool:
+def _request_accepted(fact: f.Stepped) -> bool:
     """Return whether the step accepted an operator's request."""
-    return any(isinstance(each, c.AnswerOperator) and each.accepted for each in fact.step.commands)
+    return any(
+        isinstance(command, c.AnswerOperator) and command.accepted for command in fact.step.commands
+    )
 
 
-def _held(told: Told, record: Record) -> set[str]:
-    """The tasks that were last said to be held.  A report on an attempt that led to the cluster in
-    force came late: its seed has been released since."""
+def _held_tasks(knowledge: Told, record: Record) -> set[str]:
+    """Return the tasks whose executors last reported that etcd is held for a reseed.
+
+    A report on the attempt that created the current cluster is stale, because its seed member has
+    been released since.
+    """
     return {
         task_id
-        for task_id, said in told.reports.items()
-        if said.standing is ExecutorState.HELD and said.generation > record.generation
+        for task_id, report in knowledge.reports.items()
+        if report.standing is ExecutorState.HELD and report.generation > record.generation
     }
 
 
-def _stopped(record: Record, tasks: set[str]) -> set[str]:
-    """The members of which no task runs but `tasks`, which have ended or are held."""
-    return {m.name for m in record.members if m.tasks and {task.id for task in m.tasks} <= tasks}
+def _stopped_members(record: Record, stopped_tasks: set[str]) -> set[str]:
+    """Return the members that have tasks, all of which are in `stopped_tasks`."""
+    return {
+        m.name for m in record.members if m.tasks and {task.id for task in m.tasks} <= stopped_tasks
+    }
 
 
-def _probed(told: Told, event: e.MemberProbed, before: Model, settings: Settings) -> None:
-    _track_stall(told, event.member, event.health)
-    told.seen[event.member] = told.words[event.member] = Seen(told.now, event.health)
-    told.refuse.discard(event.member)
+def _on_member_probed(
+    knowledge: Told, event: e.MemberProbed, before: Model, settings: Settings
+) -> None:
+    """Note a member's response to a probe, and any sign of a quorum in it."""
+    _track_stall(knowledge, event.member, event.health)
+    knowledge.seen[event.member] = knowledge.words[event.member] = Seen(knowledge.now, event.health)
+    knowledge.refuse.discard(event.member)
     member = before.record.member(event.member)
     if event.health.serving_voter and member and member.step.value != "removing":
-        told.serving.add(before.record.cluster_token)
-    ours = event.health.cluster_id == before.record.cluster_id
-    # A dead leader is named until the next election.
-    ended = _stopped(before.record, told.proven)
-    over = any(m.id == event.health.leader and m.name in ended for m in before.record.members)
-    if names_a_leader(event.health) and ours and not over:
-        told.signs_until = told.now
+        knowledge.serving.add(before.record.cluster_token)
+    same_cluster = event.health.cluster_id == before.record.cluster_id
+    # Members keep reporting a dead leader until the next election.
+    dead_names = _stopped_members(before.record, knowledge.proven)
+    leader_is_dead = any(
+        m.id == event.health.leader and m.name in dead_names for m in before.record.members
+    )
+    if names_a_leader(event.health) and same_cluster and not leader_is_dead:
+        knowledge.signs_until = knowledge.now
     if event.health.serving_voter:
-        _see_together(told, event.health, before.record, settings)
+        _note_quorum_members(knowledge, event.health, before.record, settings)
 
 
-def _track_stall(told: Told, name: str, health: MemberHealth) -> None:
+def _track_stall(knowledge: Told, name: str, health: MemberHealth) -> None:
     """Update `stalled_since` with a member's new answer."""
-    answers = (health, *(seen.health for seen in told.seen.values()))
+    answers = (health, *(probe.health for probe in knowledge.seen.values()))
     committed = max(a.commit_index for a in answers if a.cluster_id == health.cluster_id)
-    advanced = name not in told.seen or told.seen[name].health.applied_index != health.applied_index
+    advanced = (
+        name not in knowledge.seen
+        or knowledge.seen[name].health.applied_index != health.applied_index
+    )
     behind = health.applied_index < committed
     if not health.database_blocked and (advanced or not behind):
-        told.stalled_since.pop(name, None)
+        knowledge.stalled_since.pop(name, None)
     if health.database_blocked or behind:
-        told.stalled_since.setdefault(name, told.now)
+        knowledge.stalled_since.setdefault(name, knowledge.now)
 
 
-def names_a_leader(word: MemberHealth) -> bool:
-    """Whether this is a sign of a leader: a learner names the last one for ever."""
-    return bool(word.leader) and not word.learner
+def names_a_leader(health: MemberHealth) -> bool:
+    """Return whether a voter reports a leader.  A learner reports its last leader for ever."""
+    return bool(health.leader) and not health.learner
 
 
-def _gained(told: Told, _: e.LeadershipGained) -> None:
-    told.leads, told.signs_until = True, told.now
+def _on_leadership_gained(knowledge: Told, _: e.LeadershipGained) -> None:
+    knowledge.leads = True
+    knowledge.signs_until = knowledge.now
 
 
-def _not_leading(told: Told, _: e.LeadershipSuspended | e.LeadershipLost) -> None:
-    told.leads = False
+def _on_leadership_lost(knowledge: Told, _: e.LeadershipSuspended | e.LeadershipLost) -> None:
+    knowledge.leads = False
 
 
-def _refused(told: Told, _: e.FrameworkRefused) -> None:
-    told.failed_over = True
+def _on_framework_refused(knowledge: Told, _: e.FrameworkRefused) -> None:
+    knowledge.failed_over = True
 
 
-def _subscribed(told: Told, _: e.Subscribed) -> None:
-    told.subscribed, told.signs_until = True, told.now
-    told.subscriptions += 1
-    told.heard, told.offered, told.state, told.alive = set(), set(), None, set()
+def _on_subscribed(knowledge: Told, _: e.Subscribed) -> None:
+    knowledge.subscribed = True
+    knowledge.signs_until = knowledge.now
+    knowledge.subscriptions += 1
+    knowledge.heard = set()
+    knowledge.offered = set()
+    knowledge.state = None
+    knowledge.alive = set()
 
 
-def _disconnected(told: Told, _: e.Disconnected) -> None:
-    told.subscribed = False
-    told.offered, told.state, told.alive = set(), None, set()
+def _on_disconnected(knowledge: Told, _: e.Disconnected) -> None:
+    knowledge.subscribed = False
+    knowledge.offered = set()
+    knowledge.state = None
+    knowledge.alive = set()
 
 
-def _state_read(told: Told, event: e.MasterStateRead) -> None:
-    if event.subscription == told.subscriptions:
-        told.state = event.state
+def _on_master_state(knowledge: Told, event: e.MasterStateRead) -> None:
+    if event.subscription == knowledge.subscriptions:
+        knowledge.state = event.state
 
 
-def _catalogue_read(told: Told, event: e.CatalogueRead) -> None:
-    told.catalogue = event.catalogue
+def _on_catalogue(knowledge: Told, event: e.CatalogueRead) -> None:
+    knowledge.catalogue = event.catalogue
 
 
-def _schedule_read(told: Told, event: e.MaintenanceRead) -> None:
-    told.machines = event.machines
+def _on_maintenance_schedule(knowledge: Told, event: e.MaintenanceRead) -> None:
+    knowledge.machines = event.machines
 
 
-def _offered(told: Told, event: e.OffersReceived) -> None:
-    told.offered |= {offer.id for offer in event.offers}
+def _on_offers(knowledge: Told, event: e.OffersReceived) -> None:
+    knowledge.offered |= {offer.id for offer in event.offers}
 
 
-def _rescinded(told: Told, event: e.OfferRescinded) -> None:
-    told.offered.discard(event.offer_id)
+def _on_offer_rescinded(knowledge: Told, event: e.OfferRescinded) -> None:
+    knowledge.offered.discard(event.offer_id)
 
 
-def _updated(told: Told, event: e.TaskUpdated) -> None:
+def _on_task_update(knowledge: Told, event: e.TaskUpdated) -> None:
+    """Classify a task by its new status: dead, alive, healthy, reachable and so on."""
     status = event.status
-    told.heard.add(status.task_id)
+    knowledge.heard.add(status.task_id)
     if status.state is TaskState.ERROR and "duplicate ID" in status.message:
-        return  # about a second launch; the task of that ID may well run
-    told.alive.discard(status.task_id)
+        return  # only a second launch failed; the first task may still run
+    knowledge.alive.discard(status.task_id)
     if status.terminal:
-        told.dead.add(status.task_id)
+        knowledge.dead.add(status.task_id)
     if status.dead:
-        told.proven.add(status.task_id)
-    elif status.state in ALIVE and status.task_id not in told.proven:
-        told.alive.add(status.task_id)
-        told.dead.discard(status.task_id)
-        told.abandoned.discard(status.task_id)
+        knowledge.proven.add(status.task_id)
+    elif status.state in ALIVE and status.task_id not in knowledge.proven:
+        knowledge.alive.add(status.task_id)
+        knowledge.dead.discard(status.task_id)
+        knowledge.abandoned.discard(status.task_id)
     if status.state is TaskState.LOST:
-        told.abandoned.add(status.task_id)
-    told.well.discard(status.task_id)
+        knowledge.abandoned.add(status.task_id)
+    knowledge.well.discard(status.task_id)
     if status.state is TaskState.RUNNING and status.healthy is not False:
-        told.well.add(status.task_id)
+        knowledge.well.add(status.task_id)
     if status.state in STARTED:
-        told.started.add(status.task_id)
+        knowledge.started.add(status.task_id)
     if status.state in (TaskState.STARTING, TaskState.RUNNING):
-        if not told.reached:
-            told.signs_until = told.now
-        told.reached.add(status.task_id)
+        if not knowledge.reached:
+            knowledge.signs_until = knowledge.now
+        knowledge.reached.add(status.task_id)
     else:
-        told.reached.discard(status.task_id)
+        knowledge.reached.discard(status.task_id)
     if status.unreachable:
-        told.away.setdefault(status.task_id, told.now)
+        knowledge.away.setdefault(status.task_id, knowledge.now)
     else:
-        told.away.pop(status.task_id, None)
+        knowledge.away.pop(status.task_id, None)
 
 
-def _see_together(told: Told, word: MemberHealth, record: Record, settings: Settings) -> None:
-    """A voter has spoken: who says lately what it says?"""
-    since = told.now - FRESH_INTERVALS * settings.probe_interval
+def _note_quorum_members(
+    knowledge: Told, health: MemberHealth, record: Record, settings: Settings
+) -> None:
+    """Update `in_quorum_at` if a quorum of voters recently reported the leader in `health`."""
+    since = knowledge.now - FRESH_INTERVALS * settings.probe_interval
     voters = [m.name for m in record.members if m.role is Role.VOTER]
-    group = [
+    agreeing = [
         name
         for name in voters
-        if (one := told.seen.get(name)) is not None
-        and one.at >= since
-        and one.health.serving_voter
-        and (one.health.cluster_id, one.health.leader, one.health.term)
-        == (word.cluster_id, word.leader, word.term)
+        if (probe := knowledge.seen.get(name)) is not None
+        and probe.at >= since
+        and probe.health.serving_voter
+        and (probe.health.cluster_id, probe.health.leader, probe.health.term)
+        == (health.cluster_id, health.leader, health.term)
     ]
-    if has_quorum(len(group), len(voters)):
-        for name in group:
-            seen_at = told.seen[name].at
-            if seen_at - told.stalled_since.get(name, seen_at) < STUCK_SECONDS:
-                told.together[name] = seen_at
+    if has_quorum(len(agreeing), len(voters)):
+        for name in agreeing:
+            seen_at = knowledge.seen[name].at
+            if seen_at - knowledge.stalled_since.get(name, seen_at) < STUCK_SECONDS:
+                knowledge.together[name] = seen_at
 
 
-def _said(told: Told, event: e.ExecutorSaid) -> None:
-    said = decode(event.data)
-    if isinstance(said, Report):
-        told.reports[said.task_id] = said
+def _on_executor_message(knowledge: Told, event: e.ExecutorSaid) -> None:
+    message = decode(event.data)
+    if isinstance(message, Report):
+        knowledge.reports[message.task_id] = message
 
 
-def _listed(told: Told, event: e.MembersListed) -> None:
-    told.listing = event.members
-    told.listing_stands = told.changing is None
+def _on_member_list(knowledge: Told, event: e.MembersListed) -> None:
+    knowledge.listing = event.members
+    knowledge.listing_stands = knowledge.changing is None
 
 
-def _ended(told: Told, event: CommandDone | CommandFailed | CommandUnknown) -> None:
+def _on_command_finished(
+    knowledge: Told, event: CommandDone | CommandFailed | CommandUnknown
+) -> None:
     if isinstance(event.command, RECONFIGURES):
-        told.changing = None
+        knowledge.changing = None
 
 
-def _failed(told: Told, event: CommandFailed) -> None:
-    _ended(told, event)
+def _on_command_failed(knowledge: Told, event: CommandFailed) -> None:
+    _on_command_finished(knowledge, event)
     if isinstance(event.command, c.ProbeMember):
-        told.words.pop(event.command.member, None)
-        told.refuse.discard(event.command.member)
+        knowledge.words.pop(event.command.member, None)
+        knowledge.refuse.discard(event.command.member)
         if is_access_denied(event.reason):
-            told.refuse.add(event.command.member)
-            told.signs_until = told.now
-    if isinstance(event.command, c.ProbeProgress) and told.progress_failed_at is None:
-        told.progress_failed_at = told.now
+            knowledge.refuse.add(event.command.member)
+            knowledge.signs_until = knowledge.now
+    if isinstance(event.command, c.ProbeProgress) and knowledge.progress_failed_at is None:
+        knowledge.progress_failed_at = knowledge.now
     if isinstance(event.command, c.Launch):
-        never = {task.id for task in event.command.tasks}
-        told.dead |= never
-        told.proven |= never
+        never_launched = {task.id for task in event.command.tasks}
+        knowledge.dead |= never_launched
+        knowledge.proven |= never_launched
 
 
-def _loaded(told: Told, event: RecordLoaded[Record]) -> None:
-    _take_over(told, event.record)
+def _on_record_loaded(knowledge: Told, event: RecordLoaded[Record]) -> None:
+    _learn_from_record(knowledge, event.record)
 
 
-def _take_over(told: Told, loaded: Record | None) -> None:
-    """Take in what a scheduler learns from the record that it has loaded or rebuilt."""
+def _learn_from_record(knowledge: Told, loaded: Record | None) -> None:
+    """Note what a scheduler learns from the record that it has loaded or rebuilt."""
     members = (*loaded.members, *loaded.lost_members) if loaded is not None else ()
     tasks = [task for member in members for task in member.tasks]
-    # The others were never launched under that record.
-    told.dead &= {task.id for task in tasks}
-    told.dead |= {task.id for task in tasks if task.ended}
-    told.proven &= told.dead
-    told.proven |= {t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE}
+    # Forget the tasks that this record does not have.
+    knowledge.dead &= {task.id for task in tasks}
+    knowledge.dead |= {task.id for task in tasks if task.ended}
+    knowledge.proven &= knowledge.dead
+    knowledge.proven |= {t.id for t in tasks if t.ended and TaskState(t.ended) not in PRESUMED_GONE}
     if loaded is not None and loaded.change is not None:
-        told.added.add(loaded.change.member)  # perhaps, by an earlier scheduler
+        knowledge.added.add(loaded.change.member)  # an earlier scheduler may have requested it
 
 
-def dead_members(told: Told, record: Record) -> set[str]:
-    """The members whose tasks somebody has called over."""
+def dead_members(knowledge: Told, record: Record) -> set[str]:
+    """Return the members whose tasks were all reported dead."""
     return {
-        m.name for m in record.members if m.tasks and {task.id for task in m.tasks} <= told.dead
+        m.name
+        for m in record.members
+        if m.tasks and {task.id for task in m.tasks} <= knowledge.dead
     }
 
 
@@ -402,42 +443,45 @@ def readdressed_members(record: Record) -> set[str]:
 
 
 def configurations(record: Record) -> list[set[str]]:
-    """The voters of every configuration that may be in force."""
+    """Return the voters' names for each member list that etcd may have now.
+
+    There are two during a promotion or removal: with and without that member's vote.
+    """
     voters = {m.name for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING}
-    voters |= {f"member {one}" for one in record.foreign_voters}
+    voters |= {f"member {member_id}" for member_id in record.foreign_voters}
     change = record.change
     if change is None or change.kind is ChangeKind.ADD:
         return [voters]
     subject = {change.member or f"member {change.id}"}
     # A learner that is removed has no vote before, either.
-    before = voters if change.kind is ChangeKind.REMOVE else voters | subject
-    return [before, voters - subject]
+    with_subject = voters if change.kind is ChangeKind.REMOVE else voters | subject
+    return [with_subject, voters - subject]
 
 
-def no_quorum(record: Record, out_of_the_way: set[str]) -> bool:
-    """Whether in every configuration the others are no quorum."""
+def no_quorum(record: Record, excluded: set[str]) -> bool:
+    """Return whether no possible set of voters has a quorum without the `excluded` members."""
     return not any(
-        has_quorum(len(names - out_of_the_way), len(names)) for names in configurations(record)
+        has_quorum(len(names - excluded), len(names)) for names in configurations(record)
     )
 
 
-_HEARD: dict[type[Event], Callable[[Told, Any], None]] = {
-    e.LeadershipGained: _gained,
-    e.LeadershipSuspended: _not_leading,
-    e.LeadershipLost: _not_leading,
-    e.FrameworkRefused: _refused,
-    e.Subscribed: _subscribed,
-    e.Disconnected: _disconnected,
-    e.MasterStateRead: _state_read,
-    e.CatalogueRead: _catalogue_read,
-    e.MaintenanceRead: _schedule_read,
-    e.OffersReceived: _offered,
-    e.OfferRescinded: _rescinded,
-    e.TaskUpdated: _updated,
-    e.ExecutorSaid: _said,
-    e.MembersListed: _listed,
-    CommandDone: _ended,
-    CommandUnknown: _ended,
-    CommandFailed: _failed,
-    RecordLoaded: _loaded,
+_EVENT_HANDLERS: dict[type[Event], Callable[[Told, Any], None]] = {
+    e.LeadershipGained: _on_leadership_gained,
+    e.LeadershipSuspended: _on_leadership_lost,
+    e.LeadershipLost: _on_leadership_lost,
+    e.FrameworkRefused: _on_framework_refused,
+    e.Subscribed: _on_subscribed,
+    e.Disconnected: _on_disconnected,
+    e.MasterStateRead: _on_master_state,
+    e.CatalogueRead: _on_catalogue,
+    e.MaintenanceRead: _on_maintenance_schedule,
+    e.OffersReceived: _on_offers,
+    e.OfferRescinded: _on_offer_rescinded,
+    e.TaskUpdated: _on_task_update,
+    e.ExecutorSaid: _on_executor_message,
+    e.MembersListed: _on_member_list,
+    CommandDone: _on_command_finished,
+    CommandUnknown: _on_command_finished,
+    CommandFailed: _on_command_failed,
+    RecordLoaded: _on_record_loaded,
 }

@@ -30,42 +30,43 @@ from etcdmesos.simulation.simulated.operator import RESEED_WAITED_FOR
 
 
 @oracle(Invariant.RESEED, Settled)
-def losses_are_admitted(books: Books, fact: Settled) -> Iterator[str]:
-    """After a reseed no acknowledged write is missing at or below the seed's commit index, nor at
-    or below the revision that the record says writes may be missing above."""
+def losses_are_admitted(ledger: Books, fact: Settled) -> Iterator[str]:
+    """Check that a reseed loses only writes above the seed's commit index and reported revision."""
     if fact.keys is None:
         return
-    for generation, flip in books.flips.items():
-        if books.restores.restored_since(flip.generation):
+    for generation, reseed in ledger.flips.items():
+        if ledger.restores.restored_since(reseed.generation):
             continue  # what a backup does not hold is missing, whatever the seed had
-        chosen = flip.seed.chosen
-        for key, write in books.acknowledged.items():
-            if key in fact.keys or books.generation_of_token.get(write.token) != generation:
+        chosen = reseed.seed.chosen
+        for key, write in ledger.acknowledged.items():
+            if key in fact.keys or ledger.generation_of_token.get(write.token) != generation:
                 continue
             if chosen is not None and 0 < write.index <= chosen.commit_index:
                 yield f"{key} is lost, at index {write.index}: the seed had {chosen.commit_index}"
-            elif write.revision <= flip.told.revision:
-                said = f"losses were reported only above revision {flip.told.revision}"
-                yield f"{key} of revision {write.revision} is missing, but {said}"
+            elif write.revision <= reseed.told.revision:
+                claim = f"losses were reported only above revision {reseed.told.revision}"
+                yield f"{key} of revision {write.revision} is missing, but {claim}"
 
 
-# Oracles on liveness: nothing spins, and once faults stop all ends well or a wait is named.
-#
-# What an end without health must look like is said here, and nowhere else.
+# Oracles on liveness.  Once faults stop, the cluster becomes healthy or the status says what it
+# waits for.  Only this section defines which unhealthy final states are acceptable.
 
 
 @oracle(Invariant.LIVENESS, Stepped)
-def it_does_not_spin(_books: Books, fact: Stepped) -> Iterator[str]:
-    """A timer is asked for in the future, or it would fire at once, for ever."""
+def it_does_not_spin(_ledger: Books, fact: Stepped) -> Iterator[str]:
+    """Check that timers are set in the future.  Otherwise the scheduler would spin."""
     wake_at = fact.step.wake_at
     if wake_at is not None and wake_at <= fact.now:
         yield f"a timer is set for {wake_at:.3f}, but the time is already {fact.now:.3f}"
 
 
 @oracle(Invariant.LIVENESS, Settled)
-def it_ends_well(_books: Books, fact: Settled) -> Iterator[str]:
-    """Healthy, with N voters and nobody else on etcd's list; or lost, when all members ended; or
-    what only people can give is waited for, and why() says so and names the lost."""
+def it_ends_well(_ledger: Books, fact: Settled) -> Iterator[str]:
+    """Check that a run ends in an acceptable state.
+
+    The cluster is healthy and etcd lists exactly its voters, or all members have exited, or it
+    waits for an operator.  In the last two cases, why() must name the lost members.
+    """
     if fact.model is None:
         yield "no scheduler is running"
     elif problem := unfinished(fact, fact.model):
@@ -73,49 +74,50 @@ def it_ends_well(_books: Books, fact: Settled) -> Iterator[str]:
 
 
 def unfinished(fact: Settled, model: Model) -> str:
-    """What is wrong with the end of a run, `model` being the controller's; "" when nothing is."""
+    """Describe why a run must not end in this state, or return ""."""
     record = model.record
     if model.phase == "healthy":
-        listed, wanted = (fact.voters, fact.listed), record.target_size + _beside(record)
-        if None not in listed and listed != (wanted, wanted):
+        listed = (fact.voters, fact.listed)
+        expected = record.target_size + _extra_members(record)
+        if None not in listed and listed != (expected, expected):
             return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
-        return "" if _blocked_by_a_split(fact, model) else _still_moving(record)
-    if Code.REBUILDING_RECORD in _codes(fact, model):
+        return "" if _blocked_by_a_split(fact, model) else _adoption_problem(record)
+    if Code.REBUILDING_RECORD in _reason_codes(fact, model):
         possible = fact.commits or fact.rebuildable
         return "the record is not rebuilt, although a member's data is intact" if possible else ""
-    if fact.namesake and Code.CLUSTER_EXISTED in _codes(fact, model):
+    if fact.namesake and Code.CLUSTER_EXISTED in _reason_codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):
         return ""
-    if Code.EARLIER_CLUSTER_HAS_BACKUPS in _codes(fact, model) and _backup_is_too_new(model):
+    if Code.EARLIER_CLUSTER_HAS_BACKUPS in _reason_codes(fact, model) and _backup_is_too_new(model):
         return ""
     if record.is_moving_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, but is not serving"
     if model.phase == "restoring":
-        # Only people can start a scheduler with a newer etcd.
-        told = _codes(fact, model)
-        return "" if Code.BACKUP_TOO_NEW in told else "still restoring"
+        # Only an operator can start a scheduler with a newer etcd.
+        codes = _reason_codes(fact, model)
+        return "" if Code.BACKUP_TOO_NEW in codes else "still restoring"
     if model.phase == "lost" or abandoned_restore_reason(model):
-        if problem := _to_be_restored(fact, model):
+        if problem := _missed_restore_problem(fact, model):
             return problem
         if not record.members:
-            return ""  # one that was to begin from a backup, and says what was wrong with that
-    # One that is being added has no task yet that could be lost, and one outside gets a task as it
-    # is declared dead.
+            return ""  # a new cluster has failed to restore its backup, and reports why
+    # A member that is being added has no task to lose yet.  An external member gets a task only
+    # when it is declared dead.
     members = [m for m in record.members if m.step is not Step.ADDING and m.tasks]
     lost = [m for m in members if not any(task.id in fact.alive for task in m.tasks)]
     # A readdressed member cannot vote, but it is a survivor whose data allows a reseed.
     readdressed = readdressed_members(record)
     if not (lost or readdressed):
-        # Members outside have no tasks, and only people know whether they will be back.
-        told = _codes(fact, model)
-        if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in told:
+        # External members have no tasks, and only the operator knows whether they will return.
+        codes = _reason_codes(fact, model)
+        if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in codes:
             return ""
         return f"still {model.phase}, although no member is lost"
     if record.served and not fact.lost_majority:
         return f"still {model.phase}, although a majority of the {fact.voters} voters is left"
-    if record.served and len(lost) < len(members) and not _waits_for_people(fact, model):
+    if record.served and len(lost) < len(members) and not _reseed_is_blocked(fact, model):
         return f"still {model.phase}, although a survivor's data allows a reseed"
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
@@ -126,17 +128,19 @@ def unfinished(fact: Settled, model: Model) -> str:
 
 
 def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
-    """Whether volumes leave no room, and the status says so: those of former members, unless an
-    operator releases them, or those of a framework whose record is lost.  A restore must not wait
-    behind volumes with which the cluster could restart."""
+    """Return whether old volumes leave no room for a member, and the status says so.
+
+    They belong to a framework whose record is lost, or to former members that no operator releases.
+    A restore must not wait behind volumes with which the cluster could restart.
+    """
     if model.phase == "bootstrapping":
-        return Code.WAITING_FOR_OFFERS in _codes(fact, model) and "has reserved" in why(
+        return Code.WAITING_FOR_OFFERS in _reason_codes(fact, model) and "has reserved" in why(
             model, fact.now
         )
     if model.phase == "restoring" and not model.record.served:
         return not fact.rebuildable and "has reserved" in why(model, fact.now)
     waits = model.phase != "restoring" and not fact.operator
-    return waits and Code.DATA_TAKES_ROOM in _codes(fact, model)
+    return waits and Code.DATA_TAKES_ROOM in _reason_codes(fact, model)
 
 
 def _backup_is_too_new(model: Model) -> bool:
@@ -148,42 +152,46 @@ def _backup_is_too_new(model: Model) -> bool:
 
 
 def _blocked_by_a_split(fact: Settled, model: Model) -> bool:
-    """Whether the voters' data differs, the status says so, and no operator steps in."""
-    return fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _codes(fact, model)
+    """Return whether the voters' data differs, the status says so, and no operator steps in."""
+    return (
+        fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _reason_codes(fact, model)
+    )
 
 
-def _codes(fact: Settled, model: Model) -> set[Code]:
+def _reason_codes(fact: Settled, model: Model) -> set[Code]:
     return {reason.code for reason in reasons(model, fact.now)}
 
 
-def _beside(record: Record) -> int:
-    """How many members there are beside the wanted one: the last one outside may stay."""
+def _extra_members(record: Record) -> int:
+    """Return 1 if an adopted cluster of size 1 still has its last external member, otherwise 0."""
     moves_in = record.move is not None and record.move.stage is MoveStage.IN
     return int(moves_in and record.target_size == 1 and len(record.members) > 1)
 
 
-def _still_moving(record: Record) -> str:
-    """What is left to do of the way in.  That out takes as long as people take."""
+def _adoption_problem(record: Record) -> str:
+    """Describe an unfinished adoption, or return "".
+
+    A move-out may wait for the operator for ever.
+    """
     if record.move is None or record.move.stage is MoveStage.OUT:
         return ""
-    outside = len(external_members(record))
+    external = len(external_members(record))
     last_may_stay = record.move.stage is MoveStage.IN
-    return f"{outside} external members remain" if outside > last_may_stay else ""
+    return f"{external} external members remain" if external > last_may_stay else ""
 
 
-def _to_be_restored(fact: Settled, model: Model) -> str:
-    """Why a cluster that is lost, or was to begin from a backup, may not be left as it is: somebody
-    wants it restored, and it was not given up, or there is a backup that is whole."""
-    given_up = bool(abandoned_restore_reason(model))
-    if model.settings.restore.automatic and not given_up:
+def _missed_restore_problem(fact: Settled, model: Model) -> str:
+    """Describe why a cluster without data should have been restored by now, or return ""."""
+    abandoned = bool(abandoned_restore_reason(model))
+    if model.settings.restore.automatic and not abandoned:
         return f"still {model.phase}, although an automatic restore is due"
     if fact.restored_on_demand and fact.restorable:
         return f"still {model.phase}, although the operator has a backup to restore"
     return ""
 
 
-def _waits_for_people(fact: Settled, model: Model) -> bool:
-    """Whether nobody gives the word that is waited for, or there is nothing to grow from."""
+def _reseed_is_blocked(fact: Settled, model: Model) -> bool:
+    """Return whether no survivor has usable data, or a reseed waits for an absent operator."""
     if not fact.sound:
         return True
     return not fact.operator and any(
@@ -193,53 +201,54 @@ def _waits_for_people(fact: Settled, model: Model) -> bool:
 
 
 def _waiting_phases(fact: Settled, model: Model) -> tuple[str, ...]:
-    """The phases in which a cluster that has lost members may wait."""
+    """Return the phases in which a cluster that has lost members may wait."""
     if not model.record.served:
-        return ()  # another attempt is made, or it counts as one that has served
+        # The scheduler must retry the bootstrap, or mark the cluster as having served.
+        return ()
     members = [m for m in model.record.members if m.step is not Step.ADDING]
     if all(model.has_exited(m) or m.name in fact.never_joined for m in members):
         return ("lost",)
-    # A change that was in flight when the quorum went stays in flight.
+    # A change that was in progress when the quorum was lost cannot finish.
     return ("degraded", "reconfiguring")
 
 
 def _wait_is_named(model: Model, member: Member, sentence: str) -> bool:
-    """Whether the sentence names the member, and, unless it lists where data lie, its state."""
+    """Return whether `sentence` names the member and, unless the cluster is lost, its state."""
     if member.name not in sentence:
         return False
     states = [model.tasks[task.id].state.value for task in member.tasks if task.id in model.tasks]
     return model.phase == "lost" or any(state in sentence for state in states)
 
 
-# Oracles on backups: what counts, of whom it is, what goes, and that it goes on.
+# Oracles on backups: their verification, source, retention and schedule.
 
 
 YOUNG = 3600.0
-"""Seconds."""
 AFTER = 30.0
-"""Seconds that what is due may take to begin."""
+"""The time by which a backup's start or end may be late."""
 
 
 @oracle(Invariant.BACKUPS, BackupCounts)
-def only_the_sound_count(books: Books, fact: BackupCounts) -> Iterator[str]:
-    """A verified backup is stored intact, and has every revision published before it started."""
-    made = fact.manifest
+def only_the_sound_count(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+    """Check that a verified backup is stored intact, and has every revision published before it
+    started."""
+    backup = fact.manifest
     if not fact.sound:
-        yield f"{made.name} is accepted, but the stored file differs from the upload"
+        yield f"{backup.name} is accepted, but the stored file differs from the upload"
         return
-    if fact.learner and not made.survivor:
-        yield f"{made.name} is accepted, but was taken from a learner"
-    if fact.revision < made.revision:
-        yield f"{made.name} states revision {made.revision}, but has {fact.revision}"
-    floor = books.backups.floor_of.get(made.name, 0)
-    if not made.survivor and made.revision < floor:
-        yield f"{made.name} has revision {made.revision}, but {floor} had been published"
+    if fact.learner and not backup.survivor:
+        yield f"{backup.name} is accepted, but was taken from a learner"
+    if fact.revision < backup.revision:
+        yield f"{backup.name} states revision {backup.revision}, but has {fact.revision}"
+    required = ledger.backups.floor_of.get(backup.name, 0)
+    if not backup.survivor and backup.revision < required:
+        yield f"{backup.name} has revision {backup.revision}, but {required} had been published"
 
 
 @oracle(Invariant.BACKUPS, BackupCounts)
-def survivors_are_marked(books: Books, fact: BackupCounts) -> Iterator[str]:
-    """A snapshot without quorum behind it says so, and no other one does."""
-    kept = fact.manifest.name in books.backups.kept
+def survivors_are_marked(ledger: Books, fact: BackupCounts) -> Iterator[str]:
+    """Check that exactly the snapshots that were taken without a quorum are marked as such."""
+    kept = fact.manifest.name in ledger.backups.kept
     if kept is not fact.manifest.survivor:
         yield (
             f"{fact.manifest.name} is {'' if kept else 'not '}a survivor's snapshot, "
@@ -248,62 +257,75 @@ def survivors_are_marked(books: Books, fact: BackupCounts) -> Iterator[str]:
 
 
 @oracle(Invariant.BACKUPS, Released)
-def backups_are_of_voters(books: Books, fact: Released) -> Iterator[str]:
-    """A backup is taken from a recorded voter that has reported every published revision."""
-    order, record = backup_order(fact.command), books.record_of(fact.process)
-    if order is None or isinstance(order, orders.BackupKept) or record is None:
+def backups_are_of_voters(ledger: Books, fact: Released) -> Iterator[str]:
+    """Check that a backup is taken from a recorded voter that has reported every published
+    revision."""
+    backup = backup_order(fact.command)
+    record = ledger.record_of(fact.process)
+    if backup is None or isinstance(backup, orders.BackupKept) or record is None:
         return
-    if order.name in books.backups.floor_of:
-        return  # repeated
-    member = record.member_of_task(order.task_id)
+    if backup.name in ledger.backups.floor_of:
+        return  # the command is a retry
+    member = record.member_of_task(backup.task_id)
     if member is None:
-        yield f"{order.name} is requested from {order.task_id}, which is not in the record"
+        yield f"{backup.name} is requested from {backup.task_id}, which is not in the record"
         return
     if member.role is not Role.VOTER:
-        yield f"{order.name} is requested from {member.name}, which is a {member.role.value}"
-    seen = books.to(fact.process).seen.get(member.name)
-    has, floor = seen.health.revision if seen else -1, books.backups.floors.get(fact.process, 0)
-    if has < floor:
-        yield f"{order.name} is requested from {member.name}, which has revision {has} of {floor}"
+        yield f"{backup.name} is requested from {member.name}, which is a {member.role.value}"
+    probe = ledger.to(fact.process).seen.get(member.name)
+    revision = probe.health.revision if probe else -1
+    required = ledger.backups.floors.get(fact.process, 0)
+    if revision < required:
+        yield (
+            f"{backup.name} is requested from {member.name}, "
+            f"which has revision {revision} of {required}"
+        )
 
 
 @oracle(Invariant.BACKUPS, Released)
-def one_backup_at_a_time(books: Books, fact: Released) -> Iterator[str]:
-    """No backup starts until the previous one is verified or abandoned."""
-    under_way = books.backups.under_way.get(fact.process, "")
-    order = backup_order(fact.command)
-    other = order is not None and order.name != under_way
-    if under_way and (other or isinstance(fact.command, PrepareUpload)):
-        yield f"another backup starts while {under_way} is in progress"
+def one_backup_at_a_time(ledger: Books, fact: Released) -> Iterator[str]:
+    """Check that no backup starts until the previous one is verified or abandoned."""
+    in_progress = ledger.backups.under_way.get(fact.process, "")
+    backup = backup_order(fact.command)
+    starts_another = backup is not None and backup.name != in_progress
+    if in_progress and (starts_another or isinstance(fact.command, PrepareUpload)):
+        yield f"another backup starts while {in_progress} is in progress"
 
 
 @oracle(Invariant.BACKUPS, BackupRemoved)
-def old_ones_go_after_newer_ones_count(books: Books, fact: BackupRemoved) -> Iterator[str]:
-    """Retention deletes only this framework's backups that are over an hour old, and only if a
-    newer one is verified and intact.  It keeps the newest backup that was taken with a quorum."""
+def old_ones_go_after_newer_ones_count(ledger: Books, fact: BackupRemoved) -> Iterator[str]:
+    """Check that retention deletes only this framework's backups that are over an hour old, and
+    only if a newer one is verified and intact.
+
+    It keeps the newest backup that was taken with a quorum.
+    """
     if fact.abandoned:
         if fact.counted:
             yield f"{fact.name} is abandoned after it was verified"
         return
-    ours = origin_of(books.durable.framework_id if books.durable else "")
-    if origin_in(fact.name) != ours:
+    own_origin = origin_of(ledger.durable.framework_id if ledger.durable else "")
+    if origin_in(fact.name) != own_origin:
         yield f"{fact.name} is deleted, but is another framework's backup"
         return
     # Names begin with the time to the second.
-    newer = [one for one in fact.left if origin_in(one.name) == ours and one.name > fact.name]
+    newer = [
+        backup
+        for backup in fact.left
+        if origin_in(backup.name) == own_origin and backup.name > fact.name
+    ]
     if not newer:
         yield f"{fact.name} is deleted, but no newer backup is verified and intact"
-    whole = fact.counted and fact.name not in books.backups.survivors
-    if newer and whole and all(one.survivor for one in newer):
+    had_quorum = fact.counted and fact.name not in ledger.backups.survivors
+    if newer and had_quorum and all(backup.survivor for backup in newer):
         yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= YOUNG:
         yield f"{fact.name} is deleted, but is less than an hour old"
 
 
 @oracle(Invariant.BACKUPS, Settled)
-def backups_go_on(books: Books, fact: Settled) -> Iterator[str]:
-    """At rest, no backup is stuck, and the next one is due within an interval."""
-    settings = books.settings.backups
+def backups_go_on(ledger: Books, fact: Settled) -> Iterator[str]:
+    """Check that, at rest, no backup is stuck, and the next one is due within an interval."""
+    settings = ledger.settings.backups
     if settings is None or fact.model is None or fact.model.phase != "healthy":
         return
     view = fact.model.backups

@@ -83,52 +83,60 @@ def _changes(options: Options, failure: str, effects: Effects) -> Iterator[_Chan
 
 
 def _placement_changes(options: Options, failure: str) -> Iterator[_Change]:
+    """Yield the changes of size and placement that could keep a quorum during `failure`."""
     if failure not in ("member", "machine", "leader-machine", "zone", "slow-member"):
         return
     size = options.settings().cluster_size
     if size < 3:
-        yield _set(options, "-cluster-size=3", cluster_size=3)
-    yield _set(options, "-single-instance-per-slave=true", single_instance_per_slave=True)
+        yield _config_change(options, "-cluster-size=3", cluster_size=3)
+    yield _config_change(options, "-single-instance-per-slave=true", single_instance_per_slave=True)
     if failure == "zone" and options.zones < 3:
         yield _Change("-zones=3", evolve(options, zones=3))
     elif failure == "zone":
-        yield _set(options, "-constraints=@zone:GROUP_BY:3", constraints=("@zone:GROUP_BY:3",))
+        yield _config_change(
+            options, "-constraints=@zone:GROUP_BY:3", constraints=("@zone:GROUP_BY:3",)
+        )
 
 
 def _safety_changes(options: Options, effects: Effects) -> Iterator[_Change]:
+    """Yield the changes that could prevent a second cluster or lost writes."""
     config = options.scheduler_config()
     if effects.two_clusters:
         drawback = "a lost majority then waits for an operator"
-        yield _set(options, "-reseed-policy=proven", drawback, reseed_policy="proven")
+        yield _config_change(options, "-reseed-policy=proven", drawback, reseed_policy="proven")
     if not config.backup_url:
-        yield _set(options, "-backup-url=URL", backup_url=TARGET)
+        yield _config_change(options, "-backup-url=URL", backup_url=TARGET)
     elif not 0 < config.change_log_interval <= 10:
-        yield _set(options, "-change-log-interval=10s", change_log_interval=10.0)
+        yield _config_change(options, "-change-log-interval=10s", change_log_interval=10.0)
 
 
 def _recovery_changes(options: Options, failure: str, effects: Effects) -> Iterator[_Change]:
+    """Yield the changes that could make the recovery faster or automatic."""
     config = options.scheduler_config()
     if config.failover_timeout_seconds < TIME_LIMIT:
-        yield _set(options, "-failover-timeout-seconds=7d", failover_timeout_seconds=_WEEK)
+        yield _config_change(
+            options, "-failover-timeout-seconds=7d", failover_timeout_seconds=_WEEK
+        )
     if failure in ("schedulers", "power-cut") and not config.zk_framework_persist:
         url = "zk://zookeeper:2181/etcd"
-        yield _set(options, "-zk-framework-persist=URL", zk_framework_persist=url)
+        yield _config_change(options, "-zk-framework-persist=URL", zk_framework_persist=url)
     if "restore" in effects.operator_actions:
         drawback = "a backup may replace newer data on agents that return late"
-        yield _set(options, "-restore-policy=auto", drawback, restore_policy="auto")
+        yield _config_change(options, "-restore-policy=auto", drawback, restore_policy="auto")
     if failure not in ("majority", "zone"):
         return
     drawback = "a long partition can then lead to two clusters"
-    yield _set(options, "-auto-reseed=true", drawback, auto_reseed=True)
-    yield _set(options, "-reseed-policy=timeout", drawback, reseed_policy="timeout")
+    yield _config_change(options, "-auto-reseed=true", drawback, auto_reseed=True)
+    yield _config_change(options, "-reseed-policy=timeout", drawback, reseed_policy="timeout")
     if config.reseed_timeout > 30:
         drawback = "machines have less time to return, and a partition less time to heal"
-        yield _set(options, "-reseed-timeout=30s", drawback, reseed_timeout=30.0)
+        yield _config_change(options, "-reseed-timeout=30s", drawback, reseed_timeout=30.0)
 
 
 def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:
+    """Yield the changes that could let the scheduler replace the failed members."""
     if failure == "slow-member":
-        yield _set(options, "-repair-slow-members=true", repair_slow_members=True)
+        yield _config_change(options, "-repair-slow-members=true", repair_slow_members=True)
     size = options.settings().cluster_size
     spare = size // 2 + 1 if failure in ("zone", "majority") else 1
     agents = max(options.agents, size + spare)
@@ -142,9 +150,9 @@ def _replacement_changes(options: Options, failure: str) -> Iterator[_Change]:
         agents = options.agents + spare * options.zones
         yield _Change(f"-agents={agents}", evolve(options, agents=agents))
     if options.scheduler_config().member_timeout > 60:
-        yield _set(options, "-member-timeout=1m", member_timeout=60.0)
+        yield _config_change(options, "-member-timeout=1m", member_timeout=60.0)
 
 
-def _set(options: Options, flags: str, drawback: str = "", **values: Any) -> _Change:
+def _config_change(options: Options, flags: str, drawback: str = "", **values: Any) -> _Change:
     config = evolve(options.scheduler_config(), **values)
     return _Change(flags, evolve(options, config=config), drawback)

@@ -18,10 +18,10 @@ RETRY_DELAY = 0.1
 
 
 class Client:
-    """A client on the machine `party`.  It sends its first write at once."""
+    """A client at a network endpoint.  It sends its first write at once."""
 
-    def __init__(self, world: World, party: str) -> None:
-        self.party = party
+    def __init__(self, world: World, endpoint: str) -> None:
+        self.party = endpoint
         self.acknowledged: set[str] = set()
         self.served_by: list[tuple[float, int]] = []
         """The time and the cluster ID of each acknowledgement."""
@@ -29,8 +29,8 @@ class Client:
         """The longest time from sending a write that failed to the next acknowledgement."""
         self.failing_since: float | None = None
         self._world = world
-        self._random = world.apart(party)
-        self._etcd = EtcdClient(world.network, party, WRITE_TIMEOUT, user=True)
+        self._random = world.apart(endpoint)
+        self._etcd = EtcdClient(world.network, endpoint, WRITE_TIMEOUT, user=True)
         self._next_write = world.clock.call_after(0.0, self._write)
 
     @property
@@ -50,20 +50,22 @@ class Client:
 
     def _write(self) -> None:
         world = self._world
-        sent_at, members = world.clock.now, self.members()
+        sent_at = world.clock.now
+        members = self.members()
         if not members:
             self._retry(sent_at)
             return
         working = [member for member in members if not member.host.disk.impaired]
-        member, key = self._random.choice(working or members), world.workload.next_key()
+        member = self._random.choice(working or members)
+        key = world.workload.next_key()
 
-        def answered(answer: int | GatewayError) -> None:
-            if isinstance(answer, GatewayError):
+        def on_response(response: int | GatewayError) -> None:
+            if isinstance(response, GatewayError):
                 self._retry(sent_at)
             else:
                 self._succeed(key, member.cluster_id)
 
-        self._etcd.put(member.options.client_url, key, answered)
+        self._etcd.put(member.options.client_url, key, on_response)
 
     def _retry(self, sent_at: float) -> None:
         if self.failing_since is None:

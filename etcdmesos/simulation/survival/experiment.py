@@ -27,7 +27,7 @@ WARM_UP = (10.0, 25.0)
 OPERATOR_DELAY = 600.0
 """The operator responds this many seconds after the failure began."""
 TIME_LIMIT = 1500.0
-"""What has not recovered this many seconds after the failure began never does."""
+"""A cluster that has not recovered this many seconds after the failure counts as lost for ever."""
 STABLE_FOR = 10.0
 """A run ends when the cluster has been complete for this many seconds."""
 NO_ROOM_FOR = 60.0
@@ -89,7 +89,9 @@ class _Experiment:
         self._client = Client(world, PARTY)
 
     def run(self) -> Effects:
-        world, client = self._world, self._client
+        """Inject the failure after a warm-up, wait for the recovery, and return the effects."""
+        world = self._world
+        client = self._client
         world.run(self._warm_up)
         # The first write after the failure is sent at once, so the outage is measured in full.
         world.run(max(0.0, client.next_write_at - world.clock.now - 0.001))
@@ -153,7 +155,7 @@ class _Experiment:
         return served if served is not None else max(copies.readable(), key=len, default=None)
 
     def _call_operator(self) -> None:
-        """From now on, the operator does what the status asks for."""
+        """Let the operator do what the status asks for, from now on."""
         operator = self._world.operator
         if not self._serves():
             operator.declare_dead()
@@ -177,7 +179,8 @@ def _start_cluster(world: World) -> None:
     world.start()
     world.clock.run_while(lambda: missing or not healthy(world), STARTS_WITHIN)
     if not healthy(world):
-        scheduler, options = world.scheduler, world.options
+        scheduler = world.scheduler
+        options = world.options
         reason = why(scheduler.model, scheduler.now) if scheduler.model else scheduler.last_exit
         raise DoesNotStart(
             f"the cluster does not start with -agents={options.agents} and "

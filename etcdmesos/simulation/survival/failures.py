@@ -77,7 +77,9 @@ def _cut_off_majority(world: World) -> None:
     network = world.network
     network.add_party(CUT_OFF_CLIENT)
     cut_off = (*_majority(world), CUT_OFF_CLIENT)
-    network.partition(cut_off, tuple(party for party in network.parties if party not in cut_off))
+    network.partition(
+        cut_off, tuple(endpoint for endpoint in network.parties if endpoint not in cut_off)
+    )
     world.undo_after(OUTAGE, network.heal_all)
 
 

@@ -15,9 +15,9 @@ from etcdmesos.simulation.survival.experiment import Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
 
 AGENTS, ZONES, SEEDS = 6, 3, 3
-"""The defaults."""
+"""The default numbers of agents, zones and random seeds."""
 MAXIMUM = 100
-"""The limit for each of them."""
+"""The upper limit for the numbers of agents, zones, seeds and jobs."""
 _NEVER = 1e9
 
 
@@ -53,7 +53,8 @@ def survival_report(
     with parallel_map(jobs) as run_all:
         # With several jobs, `run_all` returns at once, so all runs are queued first.
         queued = {name: run_all(measure, worlds, [name] * seeds) for name in failures}
-        results, advice = {}, {}
+        results = {}
+        advice = {}
         for name, pending in queued.items():
             results[name] = runs = list(pending)
             if advise:

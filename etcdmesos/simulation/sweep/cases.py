@@ -20,7 +20,7 @@ from etcdmesos.simulation.world import World
 __all__ = ["Case", "cases", "parse", "run"]
 
 LENGTHS = {"short": 3.0, "long": 200.0}
-"""Seconds.  A long fault outlasts every timeout of the scheduler in these worlds."""
+"""The faults' durations in seconds.  A long fault outlasts all of the scheduler's timeouts."""
 BOTH, SHORT = tuple(LENGTHS), ("short",)
 FAULTS: Mapping[str, tuple[str, ...]] = {
     "SchedulerKilled": SHORT,
@@ -42,11 +42,10 @@ FAULTS: Mapping[str, tuple[str, ...]] = {
 }
 """One fault for each part that can fail and each way in which it can, with its lengths."""
 BEFORE_THE_COMMANDS = ("SchedulerKilled", "SchedulerPaused")
-"""These hit before the commands of the saved step leave.  All others hit when they have arrived."""
+"""These faults hit before the saved step's commands are sent, and all others after they arrive."""
 COMMANDS_ARRIVE = 0.1
-"""Seconds."""
 UNSAVED = (Defragment, PrepareUpload, VerifyBackup)
-"""Commands that no save precedes.  Each counts as one."""
+"""No save precedes these commands, so the sweep counts each of them as a save."""
 WRITES_FOR = 15.0
 """Seconds for which clients write before an operation begins."""
 WITHIN = 600.0
@@ -61,7 +60,7 @@ class Case:
 
     operation: str
     save: int
-    """From 1."""
+    """The number of the save, counted from 1."""
     fault: str
     length: str
 
@@ -70,14 +69,17 @@ class Case:
 
 
 def parse(text: str) -> Case:
-    """The case that prints as `text`, with any fault.  Raises BadUsage."""
+    """Parse a case such as reseed/4/MasterAway/long, with any registered fault.
+
+    Raises BadUsage.
+    """
     parts = text.split("/")
     if len(parts) != 4 or not parts[1].isdecimal():
         raise BadUsage(f"{text!r} is not a valid case: use the form reseed/4/MasterAway/long")
     operation, save, fault, length = parts
-    for word, known in ((operation, OPERATIONS), (fault, registered()), (length, LENGTHS)):
-        if word not in known:
-            raise BadUsage(f"{word!r} must be one of {', '.join(known)}")
+    for value, choices in ((operation, OPERATIONS), (fault, registered()), (length, LENGTHS)):
+        if value not in choices:
+            raise BadUsage(f"{value!r} must be one of {', '.join(choices)}")
     if not 1 <= int(save) <= saves(operation):
         raise BadUsage(
             f"the save number for {operation} must be from 1 to {saves(operation)}, not {save}"
@@ -86,37 +88,39 @@ def parse(text: str) -> Case:
 
 
 def cases(operation: str) -> Iterator[Case]:
-    """All cases of one operation."""
+    """Yield all cases of one operation."""
     world = World(OPERATIONS[operation].options)
-    flagged = registered()["FlagForgotten"](pick=0, seconds=0.0).available(world)
+    has_flag_to_forget = registered()["FlagForgotten"](pick=0, seconds=0.0).available(world)
     for save in range(1, saves(operation) + 1):
         for fault, lengths in FAULTS.items():
-            if fault != "FlagForgotten" or flagged:
+            if fault != "FlagForgotten" or has_flag_to_forget:
                 yield from (Case(operation, save, fault, length) for length in lengths)
 
 
 @cache
 def saves(name: str) -> int:
-    """How often the record is saved during that operation when nothing fails."""
+    """Return how often the record is saved during the operation `name` when nothing fails."""
     operation = OPERATIONS[name]
     world = World(operation.options)
-    seen = _begin(world, operation)
-    world.clock.run_while(lambda: not (seen and _done(world, operation)), world.clock.now + WITHIN)
+    save_facts = _begin(world, operation)
+    world.clock.run_while(
+        lambda: not (save_facts and _done(world, operation)), world.clock.now + WITHIN
+    )
     if not _done(world, operation):
         raise ImpossibleWorld(f"{name} does not finish even without faults")
-    return len(seen)
+    return len(save_facts)
 
 
 def run(
     case: Case, cores: Cores | None = None, write: Callable[[str], object] | None = None
 ) -> schedule.Outcome:
-    """Run one case to a good end; `write` gets the trace."""
+    """Run one case until the world has settled, and return the outcome.  `write` gets the trace."""
     operation = OPERATIONS[case.operation]
     world = World(operation.options, cores, write)
 
-    def story() -> None:
-        seen = _begin(world, operation)
-        world.clock.run_while(lambda: len(seen) < case.save, world.clock.now + WITHIN)
+    def scenario() -> None:
+        save_facts = _begin(world, operation)
+        world.clock.run_while(lambda: len(save_facts) < case.save, world.clock.now + WITHIN)
         if case.fault not in BEFORE_THE_COMMANDS:
             world.run(COMMANDS_ARRIVE)
         # Each save hits another member.  Some faults happen only at multiples of 4.
@@ -125,17 +129,17 @@ def run(
         world.run(seconds + AFTERMATH)
         schedule.settle(world)
 
-    return schedule.judged(world, story)
+    return schedule.judged(world, scenario)
 
 
 def _begin(world: World, operation: Operation) -> list[Fact]:
     """Start the world and the operation.  The list that is returned grows with each save."""
-    seen: list[Fact] = []
+    save_facts: list[Fact] = []
 
     def note(fact: Fact) -> None:
         unsaved = isinstance(fact, Released) and isinstance(fact.command, UNSAVED)
         if unsaved or isinstance(fact, Stored):
-            seen.append(fact)
+            save_facts.append(fact)
 
     world.start()
     if operation.begin is not None:
@@ -143,7 +147,7 @@ def _begin(world: World, operation: Operation) -> list[Fact]:
         world.run(WRITES_FOR)
         operation.begin(world)
     world.listeners.append(note)
-    return seen
+    return save_facts
 
 
 def _done(world: World, operation: Operation) -> bool:

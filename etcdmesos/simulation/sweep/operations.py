@@ -1,4 +1,4 @@
-"""The operations that the sweep interrupts: their worlds, beginnings and ends."""
+"""The operations that the sweep interrupts: their options, how they start, and when they finish."""
 
 from __future__ import annotations
 
@@ -45,41 +45,49 @@ class Operation:
 
     options: Options
     begin: Callable[[World], object] | None
-    """Called when the cluster is healthy and has taken writes.  None: it begins with the world."""
+    """Starts the operation once the cluster has taken writes.
+
+    If None, it starts with the world.
+    """
     done: Callable[[World, Record], object]
-    """Whether it is over, given the saved record."""
+    """Returns whether the operation has finished, given the saved record."""
     repeats: bool = False
     """Whether its last steps repeat for each member.  The sweep stops after the first one."""
 
 
 def lose_data(world: World, count: int) -> None:
-    """Delete the data of so many members, and kill their containers."""
+    """Delete the data of `count` members, and kill their containers."""
     for executor in world.executors.running[:count]:
-        _lose(executor)
+        _wipe_and_kill(executor)
 
 
-def _lose(executor: ExecutorHost) -> None:
+def _wipe_and_kill(executor: ExecutorHost) -> None:
     assert executor.etcd is not None
     executor.container.host.disk.delete(executor.etcd.options.data_directory)
     executor.kill()
 
 
 def lose_all_but_one_that_lags(world: World) -> None:
-    """One follower misses some writes.  Then the others lose their data."""
-    members = [one for one in world.executors.running if one.etcd is not None]
-    lagging = next(one for one in members if one.etcd and one.etcd.raft.leadership is None)
-    others = [one for one in members if one is not lagging]
+    """Make one follower miss some writes, and then destroy the other members' data."""
+    members = [member for member in world.executors.running if member.etcd is not None]
+    lagging = next(
+        member for member in members if member.etcd and member.etcd.raft.leadership is None
+    )
+    others = [member for member in members if member is not lagging]
     for other in others:
         world.network.cut(lagging.container.host.name, other.container.host.name)
-    enough = world.workload.acknowledged + 3
-    world.clock.run_while(lambda: world.workload.acknowledged < enough, world.clock.now + 60.0)
+    target_writes = world.workload.acknowledged + 3
+    world.clock.run_while(
+        lambda: world.workload.acknowledged < target_writes, world.clock.now + 60.0
+    )
     world.run(1.0)
     for other in others:
-        _lose(other)
+        _wipe_and_kill(other)
     world.network.heal_all()
 
 
 def _restore_at(world: World) -> None:
+    """Roll the running cluster back to a recent time that the change log covers."""
     world.run(2 * LOGGED.change_log_interval)
     at = Moment(time=UNIX_START + world.clock.now - 1.5 * LOGGED.change_log_interval)
     world.operator.restore(over_living=True, at=at)
@@ -90,6 +98,7 @@ def _restore_over_living(world: World) -> None:
 
 
 def _move_out(world: World) -> None:
+    """Finish the adoption of the external cluster, and then start to move out again."""
     assert world.outsiders is not None
     world.outsiders.move_in()
     world.clock.run_while(lambda: _record(world).move is not None, world.clock.now + 600.0)
@@ -102,12 +111,12 @@ def _record(world: World) -> Record:
 
 
 def _has_grown(_world: World, record: Record) -> bool:
-    """Whether a new cluster has its second voter."""
+    """Return whether a new cluster has its second voter."""
     voters = sum(member.step is Step.VOTER for member in record.members)
     return bool(record.reseeds or record.restores) and voters > 1
 
 
-def _external(record: Record) -> int:
+def _count_external(record: Record) -> int:
     return sum(member.outside is not None for member in record.members)
 
 
@@ -160,10 +169,12 @@ OPERATIONS: Mapping[str, Operation] = {
     "restore-at": Operation(LOGGED, _restore_at, _has_grown, repeats=True),
     "close": Operation(LOGGED, OperatorCloses(pick=0, seconds=0.0).inject, _reopened),
     "adopt": Operation(
-        evolve(PLAIN, outsiders=3), None, lambda _, r: _external(r) == 2, repeats=True
+        evolve(PLAIN, outsiders=3), None, lambda _, r: _count_external(r) == 2, repeats=True
     ),
     "move-out": Operation(
-        evolve(PLAIN, outsiders=3), _move_out, lambda _, r: _external(r) and len(r.members) == 3
+        evolve(PLAIN, outsiders=3),
+        _move_out,
+        lambda _, r: _count_external(r) and len(r.members) == 3,
     ),
     "rebuild": Operation(BACKED_UP, RecordLost(pick=0, seconds=0.0).inject, lambda _, r: r.members),
 }
