@@ -1,1 +1,4 @@
-"""The commands.  Installed as ``etcdmesos.cli``; they parse flags and wire things, no policy."""
+"""The command-line programs, installed as ``etcdmesos.cli``.
+
+They parse flags and connect components, and contain no policy.
+"""

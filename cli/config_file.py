@@ -12,13 +12,13 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.untrusted_text import decode_text_file
 
 from . import flat_yaml
-from .flag_names import OF_ANY_PROGRAM
+from .flag_names import ALL_FLAG_NAMES
 from .flags import CONFIG, ENVIRONMENT_PREFIX, Flag
 from .settings import Setting
 
 MAX_BYTES = 256 * 1024
 _SAFE_TO_SHOW = re.compile(r"(?!.*\d.*\d.*\d)[\w. -]{1,50}")
-"""A key that does not look like a token or a URL."""
+"""Matches a key that may be quoted in an error, because it does not look like a token or a URL."""
 
 
 def read(flags: Iterable[Flag], path: str) -> dict[str, Setting]:
@@ -26,19 +26,19 @@ def read(flags: Iterable[Flag], path: str) -> dict[str, Setting]:
     by_key = {flag.key: flag for flag in flags if flag.name != CONFIG.name}
     settings: dict[str, Setting] = {}
     try:
-        for entry in flat_yaml.entries(_text(path)):
-            flag = _flag(entry.key, by_key)
+        for entry in flat_yaml.entries(_read_text(path)):
+            flag = _flag_for_key(entry.key, by_key)
             if first := settings.get(flag.name):
                 remedy = "put all values into one list" if flag.repeatable else "remove one of them"
                 problem = f"{flag.name} is already set on line {first.line}: {remedy}"
                 raise flat_yaml.Malformed(entry.key.line, problem)
-            settings[flag.name] = _setting(flag, entry, path)
+            settings[flag.name] = _setting_from_entry(flag, entry, path)
     except flat_yaml.Malformed as error:
         raise BadUsage(f"{path}:{error.line}: {error}") from None
     return settings
 
 
-def _text(path: str) -> str:
+def _read_text(path: str) -> str:
     try:
         with open(path, "rb") as file:
             content = file.read(MAX_BYTES + 1)
@@ -53,22 +53,26 @@ def _text(path: str) -> str:
         raise BadUsage(f"-config={path}: is not UTF-8 text: save it as UTF-8") from None
 
 
-def _flag(key: flat_yaml.Scalar, by_key: Mapping[str, Flag]) -> Flag:
+def _flag_for_key(key: flat_yaml.Scalar, by_key: Mapping[str, Flag]) -> Flag:
+    """Return the flag that `key` names.  Raises Malformed, with a suggestion if there is one."""
     if flag := by_key.get(key.text.replace("-", "_")):
         return flag
     names = [flag.name for flag in by_key.values() if not flag.without_effect]
     name = key.text.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-")
     problem = f"unknown key '{key.text}'" if _SAFE_TO_SHOW.fullmatch(key.text) else "unknown key"
-    advice, cutoff = "the keys are the flags that -help lists", 0.6
-    if key.text in OF_ANY_PROGRAM:
+    advice = "the keys are the flags that -help lists"
+    min_similarity = 0.6
+    if key.text in ALL_FLAG_NAMES:
         problem = f"this program does not read '{key.text}' from a file"
-        advice, cutoff = "remove the line", 0.65
-    if nearest := difflib.get_close_matches(name, names, n=1, cutoff=cutoff):
+        advice = "remove the line"
+        min_similarity = 0.65
+    if nearest := difflib.get_close_matches(name, names, n=1, cutoff=min_similarity):
         advice = f"did you mean {nearest[0]}?"
     raise flat_yaml.Malformed(key.line, f"{problem}: {advice}")
 
 
-def _setting(flag: Flag, entry: flat_yaml.Entry, path: str) -> Setting:
+def _setting_from_entry(flag: Flag, entry: flat_yaml.Entry, path: str) -> Setting:
+    """Convert a YAML entry, resolving paths against the file's folder.  Raises Malformed."""
     line = entry.key.line
     if entry.is_list and not flag.repeatable:
         raise flat_yaml.Malformed(

@@ -1,4 +1,4 @@
-"""What makes a daemon a program: signals and exit statuses."""
+"""Signal handling and exit statuses for the programs that run a daemon."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ FLAGS = (
 
 
 def main() -> None:
-    """The console script."""
+    """Run the console script."""
     exit_after(PROGRAM, run)
 
 

@@ -1,8 +1,8 @@
-"""Made from the flags of all programs by `make statecharts`."""
+"""Generated from the flags of all programs by `make statecharts`."""
 
 from __future__ import annotations
 
-OF_ANY_PROGRAM = (
+ALL_FLAG_NAMES = (
     "address",
     "admin",
     "admin-ca-file",
@@ -182,4 +182,4 @@ OF_ANY_PROGRAM = (
     "zk-session-timeout-seconds",
     "zones",
 )
-"""One file of variables may be meant for several programs."""
+"""The flags of all programs, because several programs may share one file of variables."""

@@ -1,4 +1,4 @@
-"""Go-style flags: one dash or two, `=` or a space, and every one from the environment, too.
+"""Parses Go-style flags: one dash or two, then `=` or a space.  Each also has a variable.
 
 `-cluster-name=x`, `--cluster-name x` and `ETCD_MESOS_CLUSTER_NAME=x` mean the same.  The command
 line overrides the environment, which overrides the file of -config.
@@ -31,12 +31,12 @@ Config = TypeVar("Config", bound=AttrsInstance)
 
 
 def text(value: str) -> str:
-    """Any text."""
+    """Accept any text, and return it unchanged."""
     return value
 
 
 def whole_number(value: str) -> int:
-    """A whole number, as in 23400."""
+    """Parse an integer, such as 23400."""
     try:
         return int(value)
     except ValueError:
@@ -44,7 +44,7 @@ def whole_number(value: str) -> int:
 
 
 def number(value: str) -> float:
-    """A finite number, as in 1.5."""
+    """Parse a finite number, such as 1.5."""
     try:
         result = float(value)
     except ValueError:
@@ -55,41 +55,41 @@ def number(value: str) -> float:
 
 
 def duration(value: str) -> float:
-    """Seconds: of 90, 30s, 5m, 1h30m."""
+    """Parse a duration such as 90, 30s, 5m or 1h30m into seconds, the default unit."""
     return units.seconds(value)
 
 
 def minutes(value: str) -> float:
-    """Minutes: of 90, 30s, 8h."""
+    """Parse a duration such as 90, 30s or 8h into minutes, the default unit."""
     return units.seconds(value, "m") / units.SECONDS["m"]
 
 
 def mebibytes(value: str) -> float:
-    """MiB: of 512, 256MB, 1GiB."""
+    """Parse a size such as 512, 256MB or 1GiB into MiB, the default unit."""
     return units.size(value, "mib") / units.BYTES["mib"]
 
 
 def address(value: str) -> str:
-    """A URL or host:port, without surrounding spaces and with its scheme in lower case."""
-    scheme, mark, rest = value.strip().partition("://")
-    return f"{scheme.lower()}{mark}{rest}" if mark else scheme
+    """Normalize a URL or host:port: strip surrounding spaces, and lower-case the scheme."""
+    scheme, separator, rest = value.strip().partition("://")
+    return f"{scheme.lower()}{separator}{rest}" if separator else scheme
 
 
 @frozen
 class OneOf:
-    """One of `words`, however written."""
+    """Parses a value that must be one of `words`, ignoring case and surrounding spaces."""
 
     words: tuple[str, ...]
 
     def __call__(self, value: str) -> str:
-        if (word := value.strip().lower()) not in self.words:
+        if (choice := value.strip().lower()) not in self.words:
             raise ValueError(f"'{value:.80}' is not one of {', '.join(self.words)}")
-        return word
+        return choice
 
 
 @frozen
 class ListOf:
-    """Any number of values of one `kind`, separated by commas."""
+    """Parses a comma-separated list, applying the parser `kind` to each item."""
 
     kind: Callable[[str], str]
 
@@ -98,53 +98,64 @@ class ListOf:
 
 
 _TRUE, _FALSE = ("1", "t", "true"), ("0", "f", "false")
-"""The values of Go's flag package.  Only these may follow a switch where a word is also possible,
-because `no` may be the name of a cluster."""
+"""The boolean values of Go's flag package.
+
+If a command has positional arguments, only these may follow a boolean flag after a space, because
+`no` may be the name of a cluster.
+"""
 
 
 def boolean(value: str) -> bool:
-    """true or false, yes or no, on or off."""
-    word = value.strip().lower()
-    if word in (*_TRUE, "y", "yes", "on"):
+    """Parse true or false, yes or no, on or off."""
+    normalized = value.strip().lower()
+    if normalized in (*_TRUE, "y", "yes", "on"):
         return True
-    if word in (*_FALSE, "n", "no", "off"):
+    if normalized in (*_FALSE, "n", "no", "off"):
         return False
     raise ValueError(f"'{value}' is neither true nor false")
 
 
 @frozen
 class Flag:
-    """One flag.  `name` is without dashes; `kind` turns text into the value or raises
-    ValueError."""
+    """The definition of one flag.
+
+    `name` has no leading dash.  `kind` parses the text into the value, or raises ValueError.
+    """
 
     name: str
     kind: Callable[[str], Any]
     default: Any
     help: str
     repeatable: bool = False
-    """Given several times, the values add up (in the environment: separated by spaces)."""
+    """Whether the flag may be repeated to build a tuple.  Its variable is split at spaces."""
     one_variable: bool = False
-    """Repeatable, but a value may hold spaces: the environment gives one."""
+    """Whether a repeatable flag's variable is a single value, because values may contain spaces."""
     once: bool = False
-    """Giving it twice is an error.  Otherwise the last value counts."""
+    """Whether repeating the flag is an error.  Otherwise the last value counts."""
     without_effect: bool = False
-    """Taken because scripts give it; -help does not show it."""
+    """Whether the flag is ignored, and accepted only for existing scripts.  -help omits it."""
     hidden: bool = False
-    """-help omits it, because the help of another program describes it."""
+    """Whether -help omits the flag, because the help of another program describes it."""
     needs: str = ""
-    """The flag without which this one has no effect; or "one or -another"."""
+    """The flag without which this one has no effect.  Write alternatives as "a or -b"."""
     unset: str = ""
-    """What -help says is the default, where that is not known before the start."""
+    """The text that -help shows as the default, if that is only determined at run time."""
     group: str = ""
-    """Its heading in docs/reference/commands.md, and in the -help of a program."""
+    """The flag's heading in docs/reference/commands.md and in -help."""
     short: str = ""
-    """One letter that stands for the name."""
+    """The flag's one-letter alias."""
     takes: str = ""
-    """What -help calls the value, if its kind does not say that."""
+    """The placeholder for the value in -help.  By default, it follows from `kind`."""
     required: bool = False
-    """Marked in -help.  The program checks it, so that the error can say what to set."""
+    """Whether -help marks the flag as required.
+
+    The program checks this itself, so that the error can say what to set.
+    """
     usual_minimum: float = 0.0
-    """Seconds.  A smaller number without a unit causes a warning."""
+    """The smallest plausible duration in seconds.
+
+    A smaller number without a unit causes a warning.
+    """
     exact: bool = False
     """Whether it cannot be abbreviated, so that abbreviations of older flags stay unambiguous."""
 
@@ -163,7 +174,7 @@ class Flag:
 
     @property
     def written(self) -> list[str]:
-        """How it may begin on the command line."""
+        """Return the ways to write the flag's name on the command line."""
         return [*([f"-{self.short}"] if self.short else []), f"-{self.name}", f"--{self.name}"]
 
 
@@ -177,7 +188,8 @@ CONFIG = Flag(
     exact=True,
 )
 ReadFile = Callable[[str, Mapping[str, Setting]], Mapping[str, Setting]]
-"""Takes the path of -config and the settings that override the file.  Returns the file's."""
+"""A function that returns the settings in the file of -config, given its path and the settings that
+override it."""
 
 
 class FlagsOf:
@@ -198,18 +210,17 @@ def to_config(config_class: type[Config], values: Mapping[str, Any]) -> Config:
 
 
 def group(title: str, *flags: Flag) -> tuple[Flag, ...]:
-    """`flags`, which -help shows together."""
+    """Return copies of `flags` that -help lists under the heading `title`."""
     return tuple(evolve(flag, group=title) for flag in flags)
 
 
 def variable(name: str) -> str:
-    """Where the environment has the flag of that name."""
+    """Return the name of the environment variable for the flag `name`."""
     return ENVIRONMENT_PREFIX + name.replace("-", "_").upper()
 
 
 class _Parser(argparse.ArgumentParser):
-    """argparse, but a mistake is one line of its own instead of the whole usage, and -help is
-    ours."""
+    """An argument parser with custom help, which raises BadUsage instead of printing its usage."""
 
     help_text: Callable[[], str]
 
@@ -226,36 +237,37 @@ def parse(
     flags: Iterable[Flag],
     arguments: Sequence[str],
     environment: Mapping[str, str],
-    words: Sequence[str] = (),
+    positionals: Sequence[str] = (),
     *,
     example: str | None = None,
     read_file: ReadFile | None = None,
 ) -> FlagValues:
-    """The value of every flag by its key (dashes as underscores), and of each of `words`.
+    """Return the values of all flags and positional arguments, by key (dashes as underscores).
 
-    A word that ends in a question mark may be left out, and is "" then; one that ends in three dots
-    stands for one or more, and is a tuple.
+    In `positionals`, `name?` is optional and defaults to "".  `name...` takes one or more
+    arguments, and its value is a tuple.  Flags may appear before, between and after them.
 
-    Flags may stand before, between and behind the words.  Prints the flags or the version and exits
-    with 0 on -help and -version.  Raises BadUsage, naming the flag, the variable or the word.
+    -help and -version print their text and exit with status 0.  Raises BadUsage, which names the
+    flag, the variable or the argument.
     """
     flags = tuple(flags)
     parser = _Parser(prog=program, usage=program, add_help=False, allow_abbrev=False)
-    parser.help_text = lambda: help_text(program, description, flags, words, example)
+    parser.help_text = lambda: help_text(program, description, flags, positionals, example)
     parser.add_argument("-help", "--help", action="help")
-    # Not as an option of its own: since Python 3.12 -host would be -h with something behind it.
+    # -h is not registered as an option: since Python 3.12, -host would be parsed as -h plus "ost".
     arguments = ["-help" if argument == "-h" else argument for argument in arguments]
     parser.add_argument("-version", "--version", action="version", version=f"{program} {VERSION}")
     for flag in flags:
-        _add(parser, flag)
-    for word in words:
-        count = "?" if word.endswith("?") else "+" if word.endswith("...") else None
-        parser.add_argument(named(word), metavar=named(word).upper(), nargs=count)
-    arguments = _with_negative_values(flags, arguments)
+        _add_argument(parser, flag)
+    for positional in positionals:
+        nargs = "?" if positional.endswith("?") else "+" if positional.endswith("...") else None
+        parser.add_argument(named(positional), metavar=named(positional).upper(), nargs=nargs)
+    arguments = _join_negative_values(flags, arguments)
+    # Flags that must not be abbreviated are registered only with two dashes, so add the second.
     exact = {f"-{flag.name}" for flag in flags if flag.exact}
-    arguments = [f"-{word}" if word.partition("=")[0] in exact else word for word in arguments]
-    if words:
-        arguments = _apart_from_words(flags, arguments)
+    arguments = [f"-{arg}" if arg.partition("=")[0] in exact else arg for arg in arguments]
+    if positionals:
+        arguments = _make_booleans_explicit(flags, arguments)
     parsed = vars(parser.parse_intermixed_args(list(arguments)))
     settings = from_environment(flags, environment)
     for flag in flags:
@@ -265,7 +277,7 @@ def parse(
     if read_file and (path := values_of([CONFIG], settings)[CONFIG.key]):
         settings = {**read_file(path, settings), **settings}
     values = values_of(flags, settings)
-    for name in map(named, words):
+    for name in map(named, positionals):
         values[name] = tuple(parsed[name]) if isinstance(parsed[name], list) else parsed[name] or ""
     return values
 
@@ -273,15 +285,18 @@ def parse(
 def values_of(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> FlagValues:
     """Parse the settings of `flags`.  A flag without one gets its default.  Raises BadUsage."""
     values = {
-        flag.key: _convert(flag, settings[flag.name]) if flag.name in settings else flag.default
+        flag.key: _parse_setting(flag, settings[flag.name])
+        if flag.name in settings
+        else flag.default
         for flag in flags
     }
     return FlagValues(values, settings)
 
 
 def from_environment(flags: Iterable[Flag], environment: Mapping[str, str]) -> dict[str, Setting]:
-    """Return the settings that variables make, by their flags' names."""
-    settings, cleaned = {}, variables(environment)
+    """Return the settings from environment variables, by their flags' names."""
+    settings = {}
+    cleaned = variables(environment)
     for flag in flags:
         if (value := cleaned.get(flag.variable)) is not None:
             texts = value.split() if flag.repeatable and not flag.one_variable else [value]
@@ -290,54 +305,55 @@ def from_environment(flags: Iterable[Flag], environment: Mapping[str, str]) -> d
 
 
 def variables(environment: Mapping[str, str]) -> dict[str, str]:
-    """Our variables, cleaned up: they may come from a file for systemd, Docker or a shell.
+    """Return the ETCD_MESOS_ variables, without surrounding whitespace and quotation marks.
 
-    A Windows file leaves a CR after each value, and Docker keeps quotation marks.
+    They may come from a file for systemd, Docker or a shell.  A Windows file leaves a CR after each
+    value, and Docker keeps quotation marks.
     """
     settings = {}
-    for name, said in environment.items():
+    for name, raw_value in environment.items():
         if name.startswith(ENVIRONMENT_PREFIX):
-            value = said.strip()
+            value = raw_value.strip()
             quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
             settings[name] = value[1:-1] if quoted else value
     return settings
 
 
-def _with_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
-    """`arguments` with `-at -10m` as `-at=-10m`: argparse would take the value for a flag."""
-    takers = {name for flag in flags if flag.kind is not boolean for name in flag.written}
+def _join_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
+    """Rewrite `-at -10m` as `-at=-10m`, because argparse would parse the value as a flag."""
+    value_flags = {name for flag in flags if flag.kind is not boolean for name in flag.written}
     joined: list[str] = []
     for argument in arguments:
-        if joined and joined[-1] in takers and re.match(r"-\.?\d", argument):
+        if joined and joined[-1] in value_flags and re.match(r"-\.?\d", argument):
             joined[-1] += f"={argument}"
         else:
             joined.append(argument)
     return joined
 
 
-def _apart_from_words(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
-    """`arguments` with `-dry-run NAME` as `-dry-run=true NAME`: a word is no value of a switch."""
-    switches = {name for flag in flags if flag.kind is boolean for name in flag.written}
-    told = []
+def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
+    """Rewrite `-dry-run NAME` as `-dry-run=true NAME`, so that NAME stays a positional argument."""
+    boolean_flags = {name for flag in flags if flag.kind is boolean for name in flag.written}
+    rewritten = []
     for argument, following in pairwise([*arguments, ""]):
-        alone = argument in switches and following.lower() not in (*_TRUE, *_FALSE)
-        told.append(f"{argument}=true" if alone else argument)
-    return told
+        lacks_value = argument in boolean_flags and following.lower() not in (*_TRUE, *_FALSE)
+        rewritten.append(f"{argument}=true" if lacks_value else argument)
+    return rewritten
 
 
 def shown(word: str) -> str:
-    """A word as usage shows it."""
+    """Format a positional argument for the usage line: NAME, [NAME] or NAME... if it repeats."""
     if word.endswith("..."):
         return f"{named(word).upper()}..."
     return named(word).upper() if word == named(word) else f"[{named(word).upper()}]"
 
 
-def named(word: str) -> str:
-    """A word's name, however often it may be said."""
-    return word.removesuffix("?").removesuffix("...")
+def named(spec: str) -> str:
+    """Return a positional argument's name, without its `?` or `...` suffix."""
+    return spec.removesuffix("?").removesuffix("...")
 
 
-def _add(parser: argparse.ArgumentParser, flag: Flag) -> None:
+def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
     options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS}
     if flag.repeatable or flag.once:
         options["action"] = "append"
@@ -348,7 +364,7 @@ def _add(parser: argparse.ArgumentParser, flag: Flag) -> None:
     parser.add_argument(*names, **options)
 
 
-def _convert(flag: Flag, setting: Setting) -> Any:
+def _parse_setting(flag: Flag, setting: Setting) -> Any:
     if flag.once and len(setting.texts) > 1:
         raise BadUsage(f"{setting.origin()}: can be given only once")
     values = []
@@ -375,51 +391,65 @@ GLOG = tuple(
         ("vmodule", text),
     )
 )
-"""Flags of every program of the original."""
+"""The logging flags of the original etcd-mesos, which are accepted and ignored."""
 OF_THE_DRIVER = tuple(
     Flag(name, text, None, "", without_effect=True)
     for name in ("driver-port", "mesos-authentication-provider")
 )
-"""Flags of the original's scheduler, to which Mesos connected."""
+"""The flags of the original scheduler's Mesos driver, which are accepted and ignored."""
 
 
 def without_effect(
     flags: Iterable[Flag], values: Mapping[str, Any], environment: Mapping[str, str]
 ) -> list[str]:
-    """One line about all flags of the original, one for each other flag without effect, and one for
-    each variable; none shows a value."""
-    from .flag_names import OF_ANY_PROGRAM  # the executor is built without this table
+    """Return warnings about flags and variables that are set but have no effect.
 
-    flags, lines = tuple(flags), []
-    idle = [f"-{one.name}" for one in flags if one.without_effect and values[one.key] is not None]
-    if idle:
-        lines.append(f"{', '.join(idle)}: ignored; the log goes to stderr and to -log_dir")
-    given = {one.name for one in flags if values[one.key] != one.default}
-    for one in flags:
-        if one.needs and one.name in given and given.isdisjoint(one.needs.split(" or -")):
-            lines.append(f"-{one.name} has no effect without -{one.needs}")
-    read = {variable(name) for name in OF_ANY_PROGRAM} | {one.variable for one in flags}
-    for name in sorted(environment.keys() - read):
+    The flags of the original etcd-mesos share one warning.  No warning contains a value.
+    """
+    from .flag_names import ALL_FLAG_NAMES  # the executor is built without this table
+
+    flags = tuple(flags)
+    warnings = []
+    ignored = [
+        f"-{flag.name}" for flag in flags if flag.without_effect and values[flag.key] is not None
+    ]
+    if ignored:
+        warnings.append(f"{', '.join(ignored)}: ignored; the log goes to stderr and to -log_dir")
+    non_default = {flag.name for flag in flags if values[flag.key] != flag.default}
+    for flag in flags:
+        if (
+            flag.needs
+            and flag.name in non_default
+            and non_default.isdisjoint(flag.needs.split(" or -"))
+        ):
+            warnings.append(f"-{flag.name} has no effect without -{flag.needs}")
+    known_variables = {variable(name) for name in ALL_FLAG_NAMES} | {
+        flag.variable for flag in flags
+    }
+    for name in sorted(environment.keys() - known_variables):
         if name.upper().startswith(ENVIRONMENT_PREFIX):
-            lines.append(f"{name} in the environment has no effect{_meant(name, flags)}")
-    return lines
+            warnings.append(
+                f"{name} in the environment has no effect{_variable_suggestion(name, flags)}"
+            )
+    return warnings
 
 
-def _meant(name: str, flags: Iterable[Flag]) -> str:
+def _variable_suggestion(name: str, flags: Iterable[Flag]) -> str:
+    """Return a "did you mean" suffix for the unknown variable `name`, or "" if none is close."""
     keys = [flag.key.upper() for flag in flags if not flag.without_effect]
-    said = name.upper().removeprefix(ENVIRONMENT_PREFIX)
-    near = difflib.get_close_matches(said, keys, n=1)
-    return f": did you mean {ENVIRONMENT_PREFIX}{near[0]}?" if near else ""
+    unknown_key = name.upper().removeprefix(ENVIRONMENT_PREFIX)
+    matches = difflib.get_close_matches(unknown_key, keys, n=1)
+    return f": did you mean {ENVIRONMENT_PREFIX}{matches[0]}?" if matches else ""
 
 
 # What -help prints: flags in their groups, each with its default and its variable.
 
 
 WIDTH = 80
-"""Columns."""
+"""The width of the -help text, in columns."""
 INDENT = " " * 6
 
-_WANTED: dict[Callable[[str], Any], str] = {
+_PLACEHOLDERS: dict[Callable[[str], Any], str] = {
     address: "ADDRESS",
     boolean: "true|false",
     duration: "TIME",
@@ -428,7 +458,7 @@ _WANTED: dict[Callable[[str], Any], str] = {
     number: "NUMBER",
     whole_number: "NUMBER",
 }
-_SHOWN: dict[Callable[[str], Any], Callable[[Any], str]] = {
+_DEFAULT_FORMATTERS: dict[Callable[[str], Any], Callable[[Any], str]] = {
     boolean: lambda value: str(value).lower(),
     duration: units.format_in_whole_unit,
     mebibytes: lambda value: f"{value:g}MB",
@@ -438,76 +468,80 @@ _SHOWN: dict[Callable[[str], Any], Callable[[Any], str]] = {
 
 def help_text(
     program: str,
-    about: str,
+    description: str,
     flags: Iterable[Flag],
-    words: Sequence[str] = (),
+    positionals: Sequence[str] = (),
     example: str | None = None,
 ) -> str:
-    """The whole help.  `about` is printed as it is; `example` is the arguments of a typical run."""
+    """Return the text of -help.
+
+    `description` is not wrapped, and `example` has the arguments of a typical run.
+    """
     visible = [flag for flag in flags if not (flag.without_effect or flag.hidden)]
     required = [f"-{flag.name}={wanted(flag)}" for flag in visible if flag.required]
     lines = [
-        f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, words)])}",
+        f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, positionals)])}",
         "",
-        *_example(program, EXAMPLES.get(program) if example is None else example),
-        about,
+        *_example_lines(program, EXAMPLES.get(program) if example is None else example),
+        description,
         "",
         "-NAME=VALUE, --NAME=VALUE and --NAME VALUE are equivalent.  If a flag is not",
         "set, its $VARIABLE is used.  -version prints the version.",
     ]
     if any(flag.kind is duration for flag in visible):
         lines.append("A TIME is 30s, 5m, 1h30m or 7d.  A TIME without a unit is in seconds.")
-    order = list(dict.fromkeys(flag.group for flag in visible))
-    visible.sort(key=lambda flag: order.index(flag.group))
-    for group, members in groupby(visible, key=lambda flag: flag.group):
+    group_order = list(dict.fromkeys(flag.group for flag in visible))
+    visible.sort(key=lambda flag: group_order.index(flag.group))
+    for group, group_flags in groupby(visible, key=lambda flag: flag.group):
         lines += ["", f"{group or 'Flags'}:"]
-        for flag in members:
-            lines += _described(flag)
+        for flag in group_flags:
+            lines += _flag_help_lines(flag)
     return "\n".join(lines) + "\n"
 
 
-def _example(program: str, arguments: str | None) -> list[str]:
-    """The example, wrapped so that it can be pasted into a shell."""
+def _example_lines(program: str, arguments: str | None) -> list[str]:
+    """Return the example command, wrapped so that it can be pasted into a shell."""
     if arguments is None:
         return []
     lines = [f"  {program}"]
-    for word in map(shlex.quote, shlex.split(arguments)):
-        if len(f"{lines[-1]} {word} \\") > WIDTH:
+    for argument in map(shlex.quote, shlex.split(arguments)):
+        if len(f"{lines[-1]} {argument} \\") > WIDTH:
             lines[-1] += " \\"
             lines.append("   ")
-        lines[-1] += f" {word}"
+        lines[-1] += f" {argument}"
     return ["Example:", *lines, ""]
 
 
-def _described(flag: Flag) -> list[str]:
-    again = "; can be repeated" if flag.repeatable else ""
+def _flag_help_lines(flag: Flag) -> list[str]:
+    repeat_note = "; can be repeated" if flag.repeatable else ""
     short = f"-{flag.short}, " if flag.short else ""
-    said = f" (default: {default(flag)})" if default(flag) else ""
-    name, variable = f"  {short}-{flag.name}={wanted(flag)}", f"${flag.variable}"
+    default_note = f" (default: {default(flag)})" if default(flag) else ""
+    variable = f"${flag.variable}"
+    name = f"  {short}-{flag.name}={wanted(flag)}"
     name += " (required)" if flag.required else ""
-    room = WIDTH - len(name)
-    heading = [name + variable.rjust(room)]
-    if len(variable) + 2 > room:
+    free_columns = WIDTH - len(name)
+    heading = [name + variable.rjust(free_columns)]
+    if len(variable) + 2 > free_columns:
         heading = [name, variable.rjust(WIDTH)]
-    return [*heading, *_wrapped(f"{flag.help}{again}{said}")]
+    return [*heading, *_wrap_indented(f"{flag.help}{repeat_note}{default_note}")]
 
 
 def wanted(flag: Flag) -> str:
-    """The kind of value that a flag takes."""
-    words = "|".join(getattr(flag.kind, "words", ()))
-    return flag.takes or words or _WANTED.get(flag.kind, "VALUE")
+    """Return the placeholder for the flag's value in -help, such as TIME or true|false."""
+    choices = "|".join(getattr(flag.kind, "words", ()))
+    return flag.takes or choices or _PLACEHOLDERS.get(flag.kind, "VALUE")
 
 
 def default(flag: Flag) -> str:
-    """The value used if the flag is not given; "" for none."""
+    """Return the flag's default as -help shows it, or "" if it has none."""
     if flag.unset or flag.default in ("", (), None):
         return flag.unset
-    return _SHOWN.get(flag.kind, str)(flag.default)
+    return _DEFAULT_FORMATTERS.get(flag.kind, str)(flag.default)
 
 
-def _wrapped(about: str) -> list[str]:
+def _wrap_indented(paragraph: str) -> list[str]:
     return textwrap.wrap(
-        about,
+        paragraph,
         WIDTH,
         initial_indent=INDENT,
         subsequent_indent=INDENT,

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 import yaml
 from attrs import field, frozen
 
-_NULL = ("", "~", "null", "Null", "NULL")
-_FORM = "write each setting as `name: value` on its own line"
-_QUOTE = "put single quotes around a value with special characters"
+_NULL_SPELLINGS = ("", "~", "null", "Null", "NULL")
+_SYNTAX_HINT = "write each setting as `name: value` on its own line"
+_QUOTING_HINT = "put single quotes around a value with special characters"
 
 
 class Malformed(ValueError):
@@ -47,15 +47,16 @@ def entries(document: str) -> Iterator[Entry]:
     for event in events:
         if isinstance(event, yaml.MappingStartEvent):
             while not isinstance(key := next(events), yaml.MappingEndEvent):
-                yield _entry(_scalar(key), events)
+                yield _read_entry(_scalar(key), events)
             break
         if _has_content(event):
-            raise Malformed(_line(event), f"not a setting: {_FORM}")
+            raise Malformed(_line_number(event), f"not a setting: {_SYNTAX_HINT}")
     if extra := next(filter(_has_content, events), None):
-        raise Malformed(_line(extra), "a second YAML document starts here: remove the `---`")
+        raise Malformed(_line_number(extra), "a second YAML document starts here: remove the `---`")
 
 
 def _events(document: str) -> Iterator[yaml.Event]:
+    """Yield the YAML parser's events.  Raises Malformed in place of the parser's errors."""
     try:
         # PyYAML rejects tabs even where YAML allows them.  Without nesting, they are unambiguous.
         # No-break spaces come from text that was copied from a web page.
@@ -68,13 +69,13 @@ def _events(document: str) -> Iterator[yaml.Event]:
         in_block = "block" in (error.context or "")
         mark = error.problem_mark if in_block else error.context_mark or error.problem_mark
         line = mark.line + 1 if mark else 1
-        raise Malformed(line, f"not valid YAML: {_FORM}, and {_QUOTE}") from None
+        raise Malformed(line, f"not valid YAML: {_SYNTAX_HINT}, and {_QUOTING_HINT}") from None
     except (ValueError, OverflowError):  # PyYAML does not check the number in "\U00110000"
         line = document.count("\n", 0, max(document.find("\\U"), 0)) + 1
-        raise Malformed(line, f"not valid YAML: {_QUOTE}") from None
+        raise Malformed(line, f"not valid YAML: {_QUOTING_HINT}") from None
 
 
-def _entry(key: Scalar, events: Iterator[yaml.Event]) -> Entry:
+def _read_entry(key: Scalar, events: Iterator[yaml.Event]) -> Entry:
     """Read the value of `key`.  An entry without a value has no `values`, and is not a list."""
     event = next(events)
     if not isinstance(event, yaml.SequenceStartEvent):
@@ -84,33 +85,36 @@ def _entry(key: Scalar, events: Iterator[yaml.Event]) -> Entry:
     while not isinstance(event := next(events), yaml.SequenceEndEvent):
         items.append(_scalar(event))
         if _is_null(event):
-            raise Malformed(_line(event), "the list item has no value: remove it")
+            raise Malformed(_line_number(event), "the list item has no value: remove it")
     return Entry(key, tuple(items), is_list=True)
 
 
 def _scalar(event: yaml.Event) -> Scalar:
-    line = _line(event)
+    """Convert `event` to a Scalar.  Raises Malformed unless it is one line of printable text."""
+    line = _line_number(event)
     if getattr(event, "anchor", None) or getattr(event, "tag", None):
-        raise Malformed(line, f"YAML anchors, aliases and tags are not supported: {_QUOTE}")
+        raise Malformed(line, f"YAML anchors, aliases and tags are not supported: {_QUOTING_HINT}")
     if not isinstance(event, yaml.ScalarEvent):
         raise Malformed(line, "settings cannot be nested: use a value, or a list of values")
     text = event.value.strip()
     # YAML would silently append an indented line to the value above it.
     continues = not event.style and event.end_mark and event.end_mark.line >= line
     if continues or "\n" in text:
-        raise Malformed(line, f"the value continues on the next line: {_FORM}")
+        raise Malformed(line, f"the value continues on the next line: {_SYNTAX_HINT}")
     if not text.isprintable():
         raise Malformed(line, "the line contains an invisible character: type it again")
     return Scalar(text, line)
 
 
 def _is_null(event: yaml.Event) -> bool:
-    return isinstance(event, yaml.ScalarEvent) and not event.style and event.value in _NULL
+    return (
+        isinstance(event, yaml.ScalarEvent) and not event.style and event.value in _NULL_SPELLINGS
+    )
 
 
 def _has_content(event: yaml.Event) -> bool:
     return isinstance(event, yaml.NodeEvent) and not _is_null(event)
 
 
-def _line(event: yaml.Event) -> int:
+def _line_number(event: yaml.Event) -> int:
     return event.start_mark.line + 1 if event.start_mark else 1

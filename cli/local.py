@@ -1,8 +1,8 @@
-"""etcd-mesos-local: runs a Mesos on this machine and, unless -mesos-only, an etcd cluster on it.
+"""etcd-mesos-local: runs Mesos on this machine and, unless -mesos-only, an etcd cluster on it.
 
-For trying things out.  It uses Apache Mesos where that can run, else the embedded one, which
-behaves the same.  The scheduler is the real daemon, in a process of its own.  Everything that this
-program starts ends with it.
+The program is for trying things out.  It uses Apache Mesos where that can run, and otherwise the
+embedded Mesos, which behaves the same.  The scheduler is the real daemon, in its own process.  All
+child processes exit with this program.
 """
 
 from __future__ import annotations
@@ -58,11 +58,11 @@ MARKER = ".etcd-mesos-local"
 """Marks a folder that the next run may empty."""
 
 SCHEDULER_STOP = 10.0
-"""Seconds the scheduler has to end after SIGTERM."""
+"""The time that the scheduler has to exit after SIGTERM, before it is killed."""
 CLIENT = "client"
 """The name of the client certificate made with -tls."""
 POLL = 0.25
-"""Seconds between two looks at the scheduler's /v1/status."""
+"""The time between requests to the scheduler's /v1/status."""
 PR_SET_PDEATHSIG = 1
 
 
@@ -106,12 +106,11 @@ PASSED_ON = tuple(
 )
 
 
-_SIGNALS_SEEN_WITHIN = 0.2
-"""Seconds."""
+_SIGNAL_POLL_SECONDS = 0.2
 
 
 def main() -> None:
-    """The console script: exit status 2 for bad usage, 1 for failure."""
+    """Run the console script, and exit with status 2 for bad usage, or 1 for a failure."""
     try:
         sys.exit(run(sys.argv[1:]))
     except KeyboardInterrupt:
@@ -125,7 +124,7 @@ def main() -> None:
 
 
 def run(arguments: list[str]) -> int:
-    """Run until interrupted; returns the exit status.  Raises BadUsage."""
+    """Run until interrupted, and return the exit status.  Raises BadUsage."""
     values = f.parse(
         PROGRAM,
         "Runs Mesos and one etcd cluster on this machine, for trying things out.",
@@ -147,54 +146,58 @@ def run(arguments: list[str]) -> int:
 
 def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
     """Run Mesos and the scheduler.  The admin port stays reserved while Mesos picks its ports."""
-    work_dir = _prepare(values["work_dir"])
-    values["admin_token_file"] = values["admin_token_file"] or _made_token(work_dir)
+    work_dir = _prepare_work_dir(values["work_dir"])
+    values["admin_token_file"] = values["admin_token_file"] or _create_token_file(work_dir)
     values["zk_framework_persist"] = values["zk_framework_persist"] or f"file://{work_dir}/record"
     if values["tls"]:
-        _make_authority(values, work_dir / "tls")
+        _create_ca(values, work_dir / "tls")
     try:
-        values["start_empty"] = values["start_empty"] or _earlier_runs(values)
-        scheduler = None if values["mesos_only"] else _scheduler_command(values)
+        values["start_empty"] = values["start_empty"] or _start_empty_backups(values)
+        command = None if values["mesos_only"] else _scheduler_command(values)
         log_to(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
-        library, which = _apache_mesos(values)
-        with _mesos(library, values, work_dir) as mesos:
-            say(f"Mesos: {which}")
+        library, description = _choose_mesos(values)
+        with _running_mesos(library, values, work_dir) as mesos:
+            say(f"Mesos: {description}")
             say(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
             # Programs look for this line, whichever Mesos it is.
             say(f"control of Mesos: {mesos.control}")
             say(f"work directory: {work_dir}")
-            if scheduler is None:
-                return _wait()
-            idle = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
+            if command is None:
+                return _wait_for_interrupt()
+            no_effect = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
             master = values["zk"] or mesos.master
             config = f.to_config(SchedulerConfig, {**values, "master": master})
-            for warning in (*idle, *scheduler_flags.warnings(config, values), *warnings(config)):
+            for warning in (
+                *no_effect,
+                *scheduler_flags.warnings(config, values),
+                *warnings(config),
+            ):
                 say(f"warning: {warning}")
             port_reservation.close()
-            return _run_scheduler([*scheduler, f"-master={master}"], values, work_dir)
+            return _run_scheduler([*command, f"-master={master}"], values, work_dir)
     finally:
         if not values["work_dir"]:
             shutil.rmtree(work_dir, ignore_errors=True)
 
 
-def _wait() -> int:
-    """Until interrupted, which is how this ends."""
+def _wait_for_interrupt() -> int:
+    """Sleep until a signal handler raises KeyboardInterrupt."""
     while True:
-        # Not signal.pause(): what the kernel hands to another thread does not end that, and
-        # handlers run in this one.
-        time.sleep(_SIGNALS_SEEN_WITHIN)
+        # Python runs signal handlers in this thread, but signal.pause() would not return if the
+        # kernel delivered the signal to another thread.
+        time.sleep(_SIGNAL_POLL_SECONDS)
 
 
 def _interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-def _apache_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
-    """(the folder with Apache Mesos, or None for the embedded one; which it is, and why)"""
+def _choose_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
+    """Return the folder of Apache Mesos, or None for the embedded Mesos, and a description."""
     if values["mesos"] == "embedded":
         return None, "embedded"
-    beside_bin = _beside_this().parent / ".cache" / "mesos"
-    folder = Path(values["mesos_library"] or beside_bin)
+    default_folder = _program_dir().parent / ".cache" / "mesos"
+    folder = Path(values["mesos_library"] or default_folder)
     if not (folder / "libmesos.so").exists():
         missing = f"{folder}/libmesos.so does not exist"
         if values["mesos"] == "real":
@@ -208,10 +211,13 @@ def _apache_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
 
 
 @contextmanager
-def _mesos(
+def _running_mesos(
     library: Path | None, values: Mapping[str, Any], work_dir: Path
 ) -> Iterator[EmbeddedMesos | LocalMesos]:
-    """A running Mesos.  Raises BadUsage if its flags or ports are wrong."""
+    """Run Apache Mesos from `library`, or the embedded Mesos if that is None.
+
+    Raises BadUsage if its flags or ports are wrong.
+    """
     options: dict[str, Any] = {
         "master_port": values["master_port"],
         "agent_port": values["agent_port"],
@@ -238,25 +244,28 @@ def _mesos(
         yield mesos
 
 
-def _prepare(given: str) -> Path:
-    """An empty folder for this run; the leftovers of an earlier run are removed."""
-    if not given:
+def _prepare_work_dir(work_dir: str) -> Path:
+    """Return an empty folder for this run, after removing the files of an earlier run."""
+    if not work_dir:
         return Path(tempfile.mkdtemp(prefix=f"{PROGRAM}-"))
-    path = Path(given).resolve()
+    path = Path(work_dir).resolve()
     if path.exists() and any(path.iterdir()) and not (path / MARKER).exists():
-        raise BadUsage(f"-work-dir={given}: is not empty and was not created by {PROGRAM}")
+        raise BadUsage(f"-work-dir={work_dir}: is not empty and was not created by {PROGRAM}")
     shutil.rmtree(path, ignore_errors=True)
     try:
         path.mkdir(parents=True)
         (path / MARKER).touch()
     except OSError as error:
-        raise BadUsage(f"-work-dir={given}: {error.strerror}") from None
+        raise BadUsage(f"-work-dir={work_dir}: {error.strerror}") from None
     return path
 
 
-def _earlier_runs(values: Mapping[str, Any]) -> tuple[str, ...]:
-    """The value of -start-empty that gives up the clusters of earlier runs, which ended with their
-    Mesos.  Raises BadUsage."""
+def _start_empty_backups(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the value of -start-empty that abandons the clusters of earlier runs.
+
+    Those clusters stopped with their Mesos and were never uninstalled, so their backups would block
+    a new cluster.  Raises BadUsage.
+    """
     if values["mesos_only"] or (access := target_access(f.to_config(TargetConfig, values))) is None:
         return ()
     cluster = values["cluster_name"]
@@ -267,18 +276,20 @@ def _earlier_runs(values: Mapping[str, Any]) -> tuple[str, ...]:
         return ()  # the scheduler reports it
     newest = [timeline.backups[0] for timeline in never_ended(catalogue, owner)]
     if values["restore_from"] or values["adopt"]:
-        return tuple(last.name for last in newest if last.origin_flags or last.restored_from)
-    if names := tuple(last.name for last in newest):
+        return tuple(
+            backup.name for backup in newest if backup.origin_flags or backup.restored_from
+        )
+    if names := tuple(backup.name for backup in newest):
         say(f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}")
     return names
 
 
 def _scheduler_command(values: Mapping[str, Any]) -> list[str]:
-    """The scheduler's command line, less its master and what depends on the run's folder."""
-    program = _beside_this() / scheduler_flags.PROGRAM
+    """Return the scheduler's command line, without -master and -log_dir."""
+    program = _program_dir() / scheduler_flags.PROGRAM
     if not program.is_file():
         raise BadUsage(f"{program} does not exist: build it with make, or use -mesos-only")
-    # All of it is on this machine.
+    # Mesos and all its agents run on this machine.
     command = [str(program), "-address=127.0.0.1"]
     for flag in PASSED_ON:
         value = values[flag.key]
@@ -294,33 +305,36 @@ def _scheduler_command(values: Mapping[str, Any]) -> list[str]:
     return command
 
 
-def _made_token(work_dir: Path) -> str:
+def _create_token_file(work_dir: Path) -> str:
     path = work_dir / "admin-token"
     make_token(path)
     return str(path)
 
 
-def _make_authority(values: dict[str, Any], folder: Path) -> None:
+def _create_ca(values: dict[str, Any], folder: Path) -> None:
     """Create a CA and a client certificate.  Raises BadUsage."""
     if values["ca_cert_file"]:
         raise BadUsage("-tls creates its own CA: set either -tls or -ca-cert-file")
     folder.mkdir()
     values["ca_cert_file"], values["ca_key_file"] = str(folder / "ca.crt"), str(folder / "ca.key")
-    ctl = [str(_beside_this() / "etcd-mesos-ctl")]
-    files = [
+    ctl = [str(_program_dir() / "etcd-mesos-ctl")]
+    file_flags = [
         f"-{flag}={values[flag.replace('-', '_')]}" for flag in ("ca-cert-file", "ca-key-file")
     ]
     for command in (["ca", "init"], ["client-cert", CLIENT, f"-into={folder}"]):
-        done = subprocess.run([*ctl, *command, *files], capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise BadUsage(f"-tls: {done.stderr.strip() or 'etcd-mesos-ctl failed'}")
+        result = subprocess.run(
+            [*ctl, *command, *file_flags], capture_output=True, text=True, check=False
+        )
+        if result.returncode:
+            raise BadUsage(f"-tls: {result.stderr.strip() or 'etcd-mesos-ctl failed'}")
 
 
 def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path) -> int:
+    """Run the scheduler as a child process, print its status, and return its exit status."""
     command.append(f"-log_dir={work_dir}/log")
     with (work_dir / "scheduler.stderr").open("wb") as stderr:
-        # Started from the main thread, which lives as long as this process: PDEATHSIG fires when
-        # the thread that forked ends.  Its own session keeps Ctrl-C for us, to end things in order.
+        # Start it from the main thread, because PDEATHSIG fires when the thread that forked exits.
+        # A separate session hides Ctrl-C from it, so that this program can stop things in order.
         process = subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
@@ -329,7 +343,7 @@ def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path
             preexec_fn=_die_with_parent,
         )
     try:
-        _follow(process, values)
+        _print_status_changes(process, values)
     finally:
         process.terminate()
         try:
@@ -350,55 +364,57 @@ def _die_with_parent() -> None:
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def _follow(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None:
-    """Print what changes about the cluster, until the scheduler ends or we are interrupted."""
-    began, said, announced = time.monotonic(), "", False
+def _print_status_changes(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None:
+    """Print each change of the cluster's status, until the scheduler exits or a signal arrives."""
+    started_at = time.monotonic()
+    last_line = ""
+    announced = False
     while process.poll() is None:
-        status = _status(values["admin_port"])
+        status = _fetch_status(values["admin_port"])
         if status is not None:
             line = ": ".join(phase_and_why(status))
-            if without_seconds(line) != said:
-                say(f"{time.monotonic() - began:7.1f} s  {line}")
-                said = without_seconds(line)
+            if without_seconds(line) != last_line:
+                say(f"{time.monotonic() - started_at:7.1f} s  {line}")
+                last_line = without_seconds(line)
             if status["phase"] == "healthy" and not announced:
-                _announce(status, values)
+                _print_connection_help(status, values)
                 announced = True
         time.sleep(POLL)
 
 
-def _announce(status: Mapping[str, Any], values: Mapping[str, Any]) -> None:
+def _print_connection_help(status: Mapping[str, Any], values: Mapping[str, Any]) -> None:
     endpoints = ",".join(member["client_url"] for member in status["members"])
     admin = f"127.0.0.1:{values['admin_port']}"
     token = Path(values["admin_token_file"]).absolute()
-    ctl = str(_beside_this() / "etcd-mesos-ctl")
+    ctl = str(_program_dir() / "etcd-mesos-ctl")
     say(f"client endpoints: {endpoints}")
     say(f"dashboard: http://{admin}/  health: http://{admin}/healthz")
     say("in another terminal:")
-    # Whole paths, and nothing else on their lines: they are pasted, wherever that terminal is.
+    # Print each command on its own line with absolute paths, so that it can be pasted anywhere.
     say(shlex.join([ctl, f"-admin={admin}", f"-token-file={token}", "status"]))
     tls = []
     if values["tls"]:
         folder = Path(values["ca_cert_file"]).parent
         tls = [f"--cacert={folder}/ca.crt", f"--cert={folder}/{CLIENT}.crt"]
         tls.append(f"--key={folder}/{CLIENT}.key")
-    say(shlex.join([_etcdctl(values), f"--endpoints={endpoints}", *tls, "endpoint", "health"]))
+    say(shlex.join([_etcdctl_path(values), f"--endpoints={endpoints}", *tls, "endpoint", "health"]))
 
 
-def _beside_this() -> Path:
+def _program_dir() -> Path:
     return Path(sys.argv[0]).resolve().parent
 
 
-def _etcdctl(values: Mapping[str, Any]) -> str:
+def _etcdctl_path(values: Mapping[str, Any]) -> str:
     try:
-        etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", _beside_this())
-        beside = etcd.absolute().parent
-        return str(programs.binary("etcdctl-bin", values["etcdctl_bin"], "etcdctl", beside))
+        etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", _program_dir())
+        etcd_dir = etcd.absolute().parent
+        return str(programs.binary("etcdctl-bin", values["etcdctl_bin"], "etcdctl", etcd_dir))
     except BadUsage:
         return "etcdctl"
 
 
-def _status(admin_port: int) -> dict[str, Any] | None:
-    """The scheduler's /v1/status; None while it does not answer."""
+def _fetch_status(admin_port: int) -> dict[str, Any] | None:
+    """Return the scheduler's /v1/status, or None if it does not respond."""
     connection = http.client.HTTPConnection("127.0.0.1", admin_port, timeout=2)
     try:
         connection.request("GET", "/v1/status")

@@ -1,4 +1,4 @@
-"""What a program says: to the operator's terminal, and to its log."""
+"""Prints to the operator's terminal, and sets up a daemon's log."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from etcdmesos.untrusted_text import printable
 
 from . import flags as f
 
-# The operator's terminal: control characters in foreign text have no effect there.
+# Terminal output.  Control characters in untrusted text are made harmless.
 
 GREEN, YELLOW, RED, BOLD = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[1m"
 PLAIN = "\x1b[0m"
 
 
 def say(line: str, colour: str = "") -> None:
-    """Print one line, at once; in a colour where the caller knows that it is understood."""
+    """Print one line to stdout and flush it.  Pass `colour` only if the terminal supports it."""
     # An older terminal may not support Unicode.
     encoding = sys.stdout.encoding or "utf-8"
     text = printable(line).encode(encoding, "replace").decode(encoding)
@@ -36,7 +36,7 @@ def say(line: str, colour: str = "") -> None:
 
 
 def complain(line: str) -> None:
-    """The same on stderr."""
+    """Print one line to stderr and flush it."""
     print(printable(line), file=sys.stderr, flush=True)
 
 
@@ -46,7 +46,7 @@ def complain(line: str) -> None:
 FILE_BYTES = 64 * 1024 * 1024
 FILES_KEPT = 5
 SAID_AGAIN = 600.0
-"""Seconds after which it is said again that a log file cannot be written."""
+"""The minimum time between warnings that a log file cannot be written."""
 
 LOG_DIR = f.Flag("log_dir", f.text, "", "folder for log files, in addition to the log on stderr")
 LOG_FORMAT = f.Flag(
@@ -73,25 +73,26 @@ class _LogFile(logging.handlers.RotatingFileHandler):
         super().emit(record)
 
     def _is_in_place(self, descriptor: int) -> bool:
+        """Return whether the log's path still refers to the open file `descriptor`."""
         try:
             return os.path.samestat(os.stat(self.baseFilename), os.fstat(descriptor))
         except FileNotFoundError:
             return False
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - logging's name
-        """Otherwise a full disk would lead to a traceback on stderr for every line."""
+        """Log a rate-limited warning, so that a full disk does not cause a traceback per line."""
         error = sys.exc_info()[1]
         if not isinstance(error, OSError):
             super().handleError(record)
         elif time.monotonic() >= self._silent_until:
             self._silent_until = time.monotonic() + SAID_AGAIN
-            said = {"file": self.baseFilename, "reason": error.strerror}
-            get_logger(__name__).warning("a log file cannot be written", extra=said)
+            details = {"file": self.baseFilename, "reason": error.strerror}
+            get_logger(__name__).warning("a log file cannot be written", extra=details)
 
 
 class _Formatter(logging.Formatter):
     def fields(self, record: logging.LogRecord) -> dict[str, Any]:
-        """The record's fields, named as in etcd and most programs in Go."""
+        """Return the record's fields, named as in the logs of etcd and most Go programs."""
         record = with_summary_only(record)
         extra = Logfmter.get_extra(record)
         level = record.levelname.lower()
@@ -100,7 +101,7 @@ class _Formatter(logging.Formatter):
             "level": "warn" if level == "warning" else level,
             "logger": record.name,
         }
-        # What happened has a name of its own, and a text.
+        # For an event, the log message is the event's name, and the field "said" is its text.
         text = extra.pop("said", None)
         if text is None:
             fields["msg"] = record.getMessage()
@@ -112,19 +113,21 @@ class _Formatter(logging.Formatter):
         return fields
 
 
-class _Logfmt(_Formatter):
+class _LogfmtFormatter(_Formatter):
     def format(self, record: logging.LogRecord) -> str:
         return printable(Logfmter.format_params(self.fields(record)))
 
 
-class _Json(_Formatter):
+class _JsonFormatter(_Formatter):
     def format(self, record: logging.LogRecord) -> str:
         return json.dumps(self.fields(record), default=str)
 
 
-class _KnownToScripts(Logfmter):
-    """The format of earlier versions, which scripts may read; only ASCII's control characters are
-    escaped in values."""
+class _LegacyFormatter(Logfmter):
+    """The default log format, which existing scripts may parse.
+
+    Logfmter escapes only ASCII control characters in values, so `printable` handles the others.
+    """
 
     def __init__(self) -> None:
         super().__init__(
@@ -138,15 +141,17 @@ class _KnownToScripts(Logfmter):
 
 
 _FORMATTERS: Mapping[str, Callable[[], logging.Formatter]] = {
-    "": _KnownToScripts,
-    "logfmt": _Logfmt,
-    "json": _Json,
+    "": _LegacyFormatter,
+    "logfmt": _LogfmtFormatter,
+    "json": _JsonFormatter,
 }
 
 
 def log_to(program: str, directory: str, line_format: str = "", *, on_stderr: bool = True) -> None:
-    """Log everything of this process, in one of LOG_FORMAT's.  Raises BadUsage when `directory`
-    cannot be written to."""
+    """Send this process's log to stderr, and to a file in `directory` if that is set.
+
+    `line_format` is a value of -log-format.  Raises BadUsage if `directory` is not writable.
+    """
     handlers: list[logging.Handler] = [logging.StreamHandler()] if on_stderr else []
     if directory:
         path = Path(directory) / f"{program}.log"

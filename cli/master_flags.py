@@ -1,4 +1,4 @@
-"""The flags about one cluster at one Mesos master, shared by the programs that need it."""
+"""The flags that identify a cluster and its Mesos master, shared by several programs."""
 
 from __future__ import annotations
 

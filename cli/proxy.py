@@ -50,6 +50,7 @@ def _parse(arguments: list[str]) -> FlagValues:
 
 
 def _read_files(values: FlagValues) -> None:
+    """Read the credential and TLS files, only to check them.  Raises EtcdMesosError."""
     config = f.to_config(ProxyConfig, values)
     MasterAccess.read(config)
     read_tls_files(config)

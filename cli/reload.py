@@ -41,9 +41,10 @@ class Reloader:
         read_files: Callable[[FlagValues], object],
         read_once: Iterable[str],
     ) -> None:
-        """`parse` and `read_files` raise what they would raise at a start.
+        """Remember the settings and the file contents that the daemon starts with.
 
-        `read_once` has the keys of the files that the daemon reads only when it starts.
+        `parse` and `read_files` raise the same errors as at startup.  `read_once` has the keys of
+        the files that the daemon reads only when it starts.
         """
         self._values = values
         self._parse = parse
@@ -65,14 +66,15 @@ class Reloader:
                 log.exception("cannot reload")
 
     def _reload(self) -> None:
+        """Check the settings and files again, and log which changes require a restart."""
         values = self._values if _is_pipe(self._values[CONFIG.key]) else self._parse()
         if not any(_is_pipe(path) for key, path in values.items() if key.endswith("_file")):
             with values.locating_errors():
                 self._read_files(values)
-        keys = {key for key in values if values[key] != self._values[key]}
-        keys |= {key for key, old in self._contents.items() if _content(values[key]) != old}
+        changed_keys = {key for key in values if values[key] != self._values[key]}
+        changed_keys |= {key for key, old in self._contents.items() if _content(values[key]) != old}
         set_flags = {*values.settings, *self._values.settings}
-        if changed := sorted(name for name in set_flags if name.replace("-", "_") in keys):
+        if changed := sorted(name for name in set_flags if name.replace("-", "_") in changed_keys):
             log.warning(
                 "reloaded: restart to apply the changed settings",
                 extra={"settings": ",".join(changed)},

@@ -79,16 +79,16 @@ def _start_logging(config: SchedulerConfig, values: FlagValues) -> None:
         log.warning(warning)
 
 
-def _print_stacks_on(number: signal.Signals) -> None:
+def _print_stacks_on(signal_number: signal.Signals) -> None:
     """Make a signal print the stack of every thread.  Call this before any thread starts.
 
     A separate thread waits for the signal, because the main thread may be the one that is stuck.
-    It holds the interpreter while it prints: a handler in C reads stacks that change, and crashes.
+    It holds the GIL while it prints.  A handler in C would read stacks as they change, and crash.
     """
-    signal.pthread_sigmask(signal.SIG_BLOCK, {number})
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal_number})
 
     def wait() -> None:
-        while signal.sigwait({number}):
+        while signal.sigwait({signal_number}):
             faulthandler.dump_traceback(file=2)
 
     threading.Thread(target=wait, name="where threads are", daemon=True).start()

@@ -39,8 +39,13 @@ class Setting:
 
     @property
     def stray_syntax(self) -> str:
-        """Describes shell syntax that stayed in the value, as it does in an EnvironmentFile."""
-        causes = (cause for form, cause in _STRAY_SYNTAX.items() if re.search(form, self.text))
+        """Describe shell syntax that stayed in the value, as it does in an EnvironmentFile.
+
+        Returns "" if there is none.
+        """
+        causes = (
+            cause for pattern, cause in _STRAY_SYNTAX.items() if re.search(pattern, self.text)
+        )
         return next(causes, "")
 
     def with_cause(self, error: str) -> str:
@@ -48,12 +53,12 @@ class Setting:
         return error if self.stray_syntax in error else f"{error}; {self.stray_syntax}"
 
     def place(self, text: str | None = None) -> str:
-        """Return FILE:LINE of one of the texts, or of the key."""
+        """Return FILE:LINE of the value `text`, or by default of the key."""
         lines = dict(zip(self.texts, self.value_lines, strict=False))
         return f"{self.file}:{lines.get(text or '', self.line)}"
 
     def origin(self, text: str | None = None) -> str:
-        """Return how a message about the setting, or about one of its texts, starts."""
+        """Return the prefix for a message about the setting: its name, after FILE:LINE if any."""
         return f"{self.place(text)}: {self.name}" if self.file else self.name
 
 
@@ -80,14 +85,14 @@ class FlagValues(dict[str, Any]):
             return message
         setting = self.from_file[name]
         quoted = (text for text in setting.texts if text in message)
-        place = setting.place(max(quoted, key=len, default=None))
+        location = setting.place(max(quoted, key=len, default=None))
         if name == names[0]:
-            return f"{place}: {without_logins(message)}"
-        return f"{without_logins(message)} ({place} sets {setting.name})"
+            return f"{location}: {without_logins(message)}"
+        return f"{without_logins(message)} ({location} sets {setting.name})"
 
     @contextmanager
     def locating_errors(self) -> Iterator[None]:
-        """Apply `located` to usage errors.  The checks that raise them know only flags."""
+        """Add the file and line to a BadUsage error, because the checks know only flag names."""
         try:
             yield
         except BadUsage as error:

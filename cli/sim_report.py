@@ -59,7 +59,7 @@ def run(values: FlagValues) -> int:
         zones=values["zones"],
         failures=values["failure"] or tuple(FAILURES),
         seeds=seeds,
-        jobs=values["jobs"] if "jobs" in values.settings else _cores(),
+        jobs=values["jobs"] if "jobs" in values.settings else _default_jobs(),
     )
     world = {
         "members": config.cluster_size or DEFAULT_SIZE,
@@ -76,21 +76,22 @@ def run(values: FlagValues) -> int:
         }
         text = json.dumps(document, indent=2)
     else:
-        text = "\n".join(_lines(world, rows, not_simulated(config)))
+        text = "\n".join(_report_lines(world, rows, not_simulated(config)))
     for line in text.splitlines():
         say(line)
     return 0
 
 
 def _replay(config: SchedulerConfig, values: FlagValues) -> int:
+    """Simulate one failure with the seed from -seed, and print its trace and its effects."""
     if len(values["failure"]) != 1 or values["output"] == "json":
         raise BadUsage("-seed prints the trace of one run: add one -failure, and no -output")
     options = evolve(world_for(config, values["agents"], values["zones"]), seed=values["seed"])
-    say(_summary(_cells(measure(options, values["failure"][0], say))))
+    say(_format_pairs(_cells(measure(options, values["failure"][0], say))))
     return 0
 
 
-def _cores() -> int:
+def _default_jobs() -> int:
     return min(len(os.sched_getaffinity(0)), MAXIMUM)
 
 
@@ -98,10 +99,10 @@ def _json_value(_instance: object, _field: object, value: Any) -> Any:
     return None if value == math.inf else value
 
 
-def _lines(
+def _report_lines(
     world: Mapping[str, int], rows: Mapping[str, Row], ignored: Sequence[str]
 ) -> Iterator[str]:
-    yield f"Simulated with {_summary(world)}.  Each figure is the worst of the seeds.\n"
+    yield f"Simulated with {_format_pairs(world)}.  Each figure is the worst of the seeds.\n"
     cells = [
         {"failure": name, **_cells(row), "what happens": row.description}
         for name, row in rows.items()
@@ -117,28 +118,29 @@ def _lines(
 
 
 def _advice(failure: str, row: Row) -> Iterator[str]:
+    """Yield the flags that would reduce the failure's effects, with their result and drawback."""
     if row.advice is None:
         return
     before, after = _cells(row), _cells(row.advice.effects)
     changed = {name: value for name, value in after.items() if value != before[name]}
-    yield f"  {failure}: {row.advice.flags} ({_summary(changed)})"
+    yield f"  {failure}: {row.advice.flags} ({_format_pairs(changed)})"
     if row.advice.drawback:
         yield f"    but {row.advice.drawback}"
 
 
 def _cells(effects: Effects) -> dict[str, str]:
     return {
-        "no writes": _time(effects.seconds_without_writes, "for ever"),
-        "members back": _time(effects.seconds_until_members_back, "never"),
+        "no writes": _format_seconds(effects.seconds_without_writes, "for ever"),
+        "members back": _format_seconds(effects.seconds_until_members_back, "never"),
         "lost writes": "all" if effects.all_data_lost else str(effects.lost_writes),
         "two clusters": "yes" if effects.two_clusters else "no",
         "operator": " + ".join(effects.operator_actions) or "no",
     }
 
 
-def _time(seconds: float, if_infinite: str) -> str:
+def _format_seconds(seconds: float, if_infinite: str) -> str:
     return if_infinite if math.isinf(seconds) else duration(round(seconds))
 
 
-def _summary(cells: Mapping[str, object]) -> str:
+def _format_pairs(cells: Mapping[str, object]) -> str:
     return ", ".join(f"{name}: {value}" for name, value in cells.items())

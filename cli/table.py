@@ -9,23 +9,25 @@ from etcdmesos.untrusted_text import printable, truncate_text
 
 GAP = "   "
 NARROWEST = 8
-"""Characters that stay of a cell that is cut."""
+"""The fewest characters to which a cell is truncated."""
 MAY_BE_CUT = frozenset({"HOST", "WHY"})
-"""Heads of columns.  Names and addresses in the others are copied into commands."""
+"""The other columns stay complete, because users copy their names and addresses into commands."""
 
 
 def table(
     rows: Sequence[Mapping[str, Any]], columns: Mapping[str, str], width: int | None = None
 ) -> str:
-    """One line for the heads, one for each of `rows`; `columns` are heads and the fields below.
+    """Return a header line and one line per row.  `columns` maps each header to a row's key.
 
-    Columns are cut if that makes the lines fit into `width`.
+    Columns are truncated if that makes the lines fit into `width`.
     """
-    lines = [list(columns), *([_cell(row.get(f)) for f in columns.values()] for row in rows)]
+    lines = [list(columns), *([_format_cell(row.get(f)) for f in columns.values()] for row in rows)]
     cells = list(zip(*lines, strict=True))
     widths = [max(map(len, column)) for column in cells]
     if width is not None:
-        widths = _narrowed(widths, map(_least, cells), width - len(GAP) * (len(widths) - 1))
+        widths = _shrink_widths(
+            widths, map(_min_column_width, cells), width - len(GAP) * (len(widths) - 1)
+        )
     return "\n".join(
         GAP.join(
             truncate_text(cell, n).ljust(n) for cell, n in zip(line, widths, strict=True)
@@ -34,35 +36,37 @@ def table(
     )
 
 
-def _narrowed(widths: list[int], least: Iterable[int], most: int) -> list[int]:
-    """`widths` with a sum of `most`, the widest column cut first; as they are if `least` is more:
-    lines that are broken all the same need not lack anything."""
-    widths, least = list(widths), list(least)
-    if sum(least) > most:
+def _shrink_widths(widths: list[int], min_widths: Iterable[int], max_total: int) -> list[int]:
+    """Shrink `widths`, the widest first, until their sum is at most `max_total`.
+
+    If even `min_widths` do not fit, the lines wrap anyway, so nothing is shrunk.
+    """
+    widths, min_widths = list(widths), list(min_widths)
+    if sum(min_widths) > max_total:
         return widths
-    while sum(widths) > most:
-        _, widest = max((n, i) for i, n in enumerate(widths) if n > least[i])
+    while sum(widths) > max_total:
+        _, widest = max((width, i) for i, width in enumerate(widths) if width > min_widths[i])
         widths[widest] -= 1
     return widths
 
 
-def _least(column: Sequence[str]) -> int:
-    """How wide a column has to be: different cells still differ when they are cut."""
-    full = max(map(len, column))
+def _min_column_width(column: Sequence[str]) -> int:
+    """Return the smallest allowed width at which different cells still differ when truncated."""
+    full_width = max(map(len, column))
     if column[0] not in MAY_BE_CUT:
-        return full
-    different = len(set(column))
+        return full_width
+    distinct_count = len(set(column))
     return next(
         (
-            n
-            for n in range(NARROWEST, full)
-            if len({truncate_text(one, n) for one in column}) == different
+            width
+            for width in range(NARROWEST, full_width)
+            if len({truncate_text(cell, width) for cell in column}) == distinct_count
         ),
-        full,
+        full_width,
     )
 
 
-def _cell(value: Any) -> str:
+def _format_cell(value: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, list):

@@ -21,7 +21,10 @@ IF_EMPTY = {
     "mesos-ca-file": "Mesos is used without TLS, unless -master has https://",
     "zk-ca-file": "ZooKeeper is used without TLS",
 }
-"""What an empty value switches off.  A template with an undefined variable produces such values."""
+"""The consequence of an empty value, by flag.
+
+A template with an undefined variable produces such values.
+"""
 IF_EMPTY_IN_A_DAEMON = IF_EMPTY | {
     "admin-token-file": "every command that changes the cluster is rejected",
     "backup-private-key-file": "encrypted backups cannot be tested or restored",
@@ -57,16 +60,18 @@ def about_values(
 
 
 def _about_duration(setting: Setting, usual_minimum: float) -> Iterator[str]:
+    """Yield a warning if the duration was probably meant in another unit."""
     text = setting.text
-    start = f"{setting.origin()}={text} means {text.removesuffix('m')}"
+    prefix = f"{setting.origin()}={text} means {text.removesuffix('m')}"
     seconds = float(text) if _NUMBER.fullmatch(text) else 0.0
     if units.as_unix_time(seconds):
-        yield f"{start} seconds ({units.duration(seconds)}), not a Unix time"
+        yield f"{prefix} seconds ({units.duration(seconds)}), not a Unix time"
     elif 0 < seconds < usual_minimum:
         unit = "d" if usual_minimum >= _DAY else "h"
-        yield f"{start} seconds, because it has no unit: add one, as in {text}{unit} or {text}s"
+        yield f"{prefix} seconds, because it has no unit: add one, as in {text}{unit} or {text}s"
     elif usual_minimum >= _DAY and _PERHAPS_MONTHS.fullmatch(text):
-        yield f"{start} minutes: write {text}o for months, or {text}in for minutes"
+        # The text ends in "m", so these suggestions end in "mo" and "min".
+        yield f"{prefix} minutes: write {text}o for months, or {text}in for minutes"
 
 
 def about_retention(values: FlagValues) -> Iterator[str]:
@@ -74,7 +79,8 @@ def about_retention(values: FlagValues) -> Iterator[str]:
     setting = values.settings.get("backup-keep")
     if setting is None or not values["backup_url"]:
         return
-    text, interval = setting.text, values["backup_interval"]
+    text = setting.text
+    interval = values["backup_interval"]
     if not text.isdecimal():
         yield from _about_duration(setting, _DAY)
     elif int(text) < _DAY / interval:

@@ -1,11 +1,11 @@
-"""Builds wheels and sdists: setuptools does, and this adds what an installation can't do without.
+"""The build backend for wheels and sdists.  It wraps setuptools, and adds to each wheel:
 
 - The executor, self-contained as in bin/, with the Python that builds the wheel.  Agents fetch it
-  from the scheduler, and have nothing of the environment that the scheduler is installed in.
-- pymesos and our http-parser, as `etcdmesos._vendor`.  As a dependency pymesos would ask for the
-  registry's http-parser, which does not compile.
+  from the scheduler, and do not have the environment that the scheduler is installed in.
+- pymesos and our http-parser, as `etcdmesos._vendor`.  As a dependency, pymesos would require
+  PyPI's http-parser, which does not compile.
 
-An editable installation has neither: `make venv` installs what they stand for from the lock.
+An editable installation has neither: `make venv` installs their equivalents from the lock file.
 """
 
 import base64
@@ -29,7 +29,7 @@ from setuptools.build_meta import (
     prepare_metadata_for_build_editable,
     prepare_metadata_for_build_wheel,
 )
-from setuptools.build_meta import build_wheel as wheel_of_setuptools
+from setuptools.build_meta import build_wheel as setuptools_build_wheel
 from versioning import write_version
 
 from steps import ROOT, Refused
@@ -46,16 +46,16 @@ __all__ = [
 ]
 
 EXECUTOR = "etcd-mesos-executor"
-CARRIED = ("pymesos", "http-parser")
-"""Distributions that lie in the wheel."""
+VENDORED = ("pymesos", "http-parser")
+"""The distributions that are copied into the wheel."""
 NEEDED = (
-    # All that is in the executor.
+    # The distributions that the executor bundles.
     *("addict", "attrs", "ecdsa", "h11", "h2", "hpack", "hyperframe", "logfmter", "pymesos"),
     *("pyyaml", "six", "transitions"),
-    # pymesos asks for it; build_bin.py reads requirements with the other.
+    # pymesos requires kazoo, and build_bin.py parses requirements with packaging.
     *("kazoo", "packaging"),
 )
-"""What must be there while a wheel is built, besides our http-parser."""
+"""The build requirements of a wheel, besides our http-parser."""
 
 VENDOR = "etcdmesos/_vendor"
 IMPORT_FROM = re.compile(rb"^( *)from (pymesos|http_parser)\b", re.MULTILINE)
@@ -67,7 +67,7 @@ write_version()  # every hook of setuptools reads it
 
 
 def get_requires_for_build_wheel(_config_settings: Settings = None) -> list[str]:
-    """As locked: the same tree then gives the same executor, wherever it is installed."""
+    """Return the build requirements at their locked versions, to make the executor reproducible."""
     lock = (ROOT / "requirements.lock").read_text()
     pinned = dict(re.findall(r"^([a-z0-9-]+)==(\S+)", lock, flags=re.MULTILINE))
     http_parser = (ROOT / "compat" / "http-parser").as_uri()
@@ -79,17 +79,17 @@ def build_wheel(
     config_settings: Settings = None,
     metadata_directory: str | None = None,
 ) -> str:
-    """What installers call; the name of the wheel in `wheel_directory`."""
-    name = str(wheel_of_setuptools(wheel_directory, config_settings, metadata_directory))
-    return complete(Path(wheel_directory) / name).name
+    """Build the wheel, and return its file name in `wheel_directory`.  Installers call this."""
+    name = str(setuptools_build_wheel(wheel_directory, config_settings, metadata_directory))
+    return complete_wheel(Path(wheel_directory) / name).name
 
 
-def complete(wheel: Path) -> Path:
-    """Add to a wheel of setuptools what is missing in it; where it is then.
+def complete_wheel(wheel: Path) -> Path:
+    """Add the vendored packages and the executor to setuptools' wheel, and return its new path.
 
-    Members run on Linux.  Elsewhere people install the library alone, and get no executor.
+    Members run only on Linux, so a wheel for another system has the library without the executor.
     """
-    # What it imports is there only now: installers ask for the requirements first.
+    # Import late: installers load this module before they have installed its build requirements.
     from importlib.metadata import distribution
 
     import build_bin
@@ -98,8 +98,8 @@ def complete(wheel: Path) -> Path:
         members = {member: archive.read(member) for member in archive.infolist()}
     record = next(member for member in members if member.filename.endswith(".dist-info/RECORD"))
     del members[record]
-    for carried in CARRIED:
-        for path, content in build_bin.content_of(distribution(carried)).items():
+    for vendored in VENDORED:
+        for path, content in build_bin.content_of(distribution(vendored)).items():
             members[zipfile.ZipInfo(f"{VENDOR}/{path}")] = content
     if sys.platform == "linux":
         with tempfile.TemporaryDirectory() as folder:
@@ -108,10 +108,11 @@ def complete(wheel: Path) -> Path:
             script = zipfile.ZipInfo(f"{scripts}/{EXECUTOR}")
             script.external_attr = (stat.S_IFREG | 0o755) << 16
             members[script] = (Path(folder) / EXECUTOR).read_bytes()
-        # The interpreter in it is for this processor.
+        # The executor contains an interpreter for this processor, so the wheel needs a platform
+        # tag.
         tag = sysconfig.get_platform().replace("-", "_")
-        (about,) = (member for member in members if member.filename.endswith(".dist-info/WHEEL"))
-        members[about] = members[about].replace(b"-none-any", f"-none-{tag}".encode())
+        (metadata,) = (member for member in members if member.filename.endswith(".dist-info/WHEEL"))
+        members[metadata] = members[metadata].replace(b"-none-any", f"-none-{tag}".encode())
         wheel.unlink()
         wheel = wheel.with_name(wheel.name.replace("-none-any", f"-none-{tag}"))
     for member, content in members.items():
@@ -123,21 +124,21 @@ def complete(wheel: Path) -> Path:
 def write_wheel(
     wheel: Path, members: Mapping[zipfile.ZipInfo, bytes], record: zipfile.ZipInfo
 ) -> Path:
-    """Write these files into `wheel`, and into `record` the list of them."""
+    """Write `members` into `wheel`, and list their hashes and sizes in the file `record`."""
     rows = io.StringIO()
-    lines = csv.writer(rows, lineterminator="\n")
+    writer = csv.writer(rows, lineterminator="\n")
     with zipfile.ZipFile(wheel, "w", zipfile.ZIP_DEFLATED) as archive:
         for member, content in members.items():
             archive.writestr(member, content, zipfile.ZIP_DEFLATED)
             digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=")
-            lines.writerow((member.filename, f"sha256={digest.decode()}", len(content)))
-        lines.writerow((record.filename, "", ""))
+            writer.writerow((member.filename, f"sha256={digest.decode()}", len(content)))
+        writer.writerow((record.filename, "", ""))
         archive.writestr(record, rows.getvalue(), zipfile.ZIP_DEFLATED)
     return wheel
 
 
 def with_vendored_imports(source: bytes) -> bytes:
-    """The module, importing what is carried from where it lies in the wheel."""
+    """Return `source` with its imports of vendored packages redirected to `etcdmesos._vendor`."""
     vendor = VENDOR.replace("/", ".").encode()
     source = IMPORT_FROM.sub(rb"\1from " + vendor + rb".\2", source)
     source = IMPORT.sub(rb"\1from " + vendor + rb" import \2", source)

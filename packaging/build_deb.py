@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Builds a package for Debian and Ubuntu into dist/: the executables, units for systemd, a user.
+"""Builds a Debian and Ubuntu package into dist/, with the executables, systemd units and a user.
 
-No service starts by itself: each needs to be told first where Mesos and ZooKeeper are.
+No service starts automatically, because each first needs the addresses of Mesos and ZooKeeper.
 """
 
 import argparse
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from versioning import write_version
 
-from steps import ROOT, Refused, run, say
+from steps import ROOT, Refused, print_stderr, run
 
 SOURCE = ROOT / "packaging" / "deb"
 UNITS = ROOT / "etcdmesos" / "deployment" / "systemd.py"
@@ -43,21 +43,22 @@ def main() -> int:
             raise Refused("needs dpkg-deb, which Debian and Ubuntu have")
         folder.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory() as tree:
-            fill(Path(tree))
-            # Whoever builds it, the files are root's.  The programs are packed already.
-            packed = ("-Zgzip", "-z1")
-            run(["dpkg-deb", "--root-owner-group", *packed, "--build", tree, str(folder)])
+            fill_package_tree(Path(tree))
+            # The files belong to root, regardless of who builds.  The executables are mostly
+            # compressed already.
+            compression = ("-Zgzip", "-z1")
+            run(["dpkg-deb", "--root-owner-group", *compression, "--build", tree, str(folder)])
     except (Refused, OSError) as refused:
-        say(f"make deb: {refused}")
+        print_stderr(f"make deb: {refused}")
         return 1
     return 0
 
 
-def fill(tree: Path) -> None:
-    """Put everything where it is to be on a machine."""
+def fill_package_tree(tree: Path) -> None:
+    """Put the package's files into `tree`, at the paths where they will be installed."""
     tree.chmod(0o755)
     for program in PROGRAMS:
-        put(
+        install_file(
             ROOT / "bin" / f"etcd-mesos-{program}",
             tree / "usr/bin" / f"etcd-mesos-{program}",
             0o755,
@@ -67,22 +68,24 @@ def fill(tree: Path) -> None:
     for name, text in runpy.run_path(str(UNITS))["debian_units"]().items():
         (units / name).write_text(text)
         (units / name).chmod(0o644)
-    put(SOURCE / "default", tree / "usr/share/etcd-mesos/default")
+    install_file(SOURCE / "default", tree / "usr/share/etcd-mesos/default")
     for script in ("postinst", "prerm", "postrm"):
-        put(SOURCE / script, tree / "DEBIAN" / script, 0o755)
-    put(ROOT / "LICENSE", tree / "usr/share/doc/etcd-mesos/copyright")
+        install_file(SOURCE / script, tree / "DEBIAN" / script, 0o755)
+    install_file(ROOT / "LICENSE", tree / "usr/share/doc/etcd-mesos/copyright")
     (tree / "DEBIAN/control").write_text(
-        CONTROL.format(version=write_version(), architecture=said("dpkg", "--print-architecture"))
+        CONTROL.format(
+            version=write_version(), architecture=command_output("dpkg", "--print-architecture")
+        )
     )
 
 
-def put(source: Path, target: Path, mode: int = 0o644) -> None:
+def install_file(source: Path, target: Path, mode: int = 0o644) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     shutil.copyfile(source, target)
     target.chmod(mode)
 
 
-def said(*command: str) -> str:
+def command_output(*command: str) -> str:
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 

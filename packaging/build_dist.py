@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Builds what people install into dist/: an sdist, and from that both wheels.
+"""Builds an sdist into dist/, and from that both wheels.
 
-Run by the Python of .venv, which holds what builds them.
+Run this with the Python of .venv, which has the build tools.
 """
 
 import argparse
@@ -11,12 +11,12 @@ import sys
 import tempfile
 from pathlib import Path
 
-from steps import ROOT, Refused, one_at_a_time, say
+from steps import ROOT, Refused, exclusive_lock, print_stderr
 
 PROJECTS = (".", "packaging/statemachine")
 """The folders whose pyproject.toml defines a wheel."""
 
-SDIST = """
+BUILD_SDIST_SCRIPT = """
 import sys
 sys.path.insert(0, "packaging")
 import build_backend
@@ -30,42 +30,48 @@ def main() -> int:
     folder = parser.parse_args().into.resolve()
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        with one_at_a_time("dist"):
-            sdist = folder / quietly("-c", SDIST, str(folder), cwd=ROOT).splitlines()[-1]
-        say(str(sdist))
+        with exclusive_lock("dist"):
+            sdist = (
+                folder
+                / run_python("-c", BUILD_SDIST_SCRIPT, str(folder), cwd=ROOT).splitlines()[-1]
+            )
+        print_stderr(str(sdist))
         for project in PROJECTS:
-            say(str(wheel_of(sdist, project, folder)))
+            print_stderr(str(build_wheel_from_sdist(sdist, project, folder)))
     except (Refused, OSError) as refused:
-        say(f"make dist: {refused}")
+        print_stderr(f"make dist: {refused}")
         return 1
     return 0
 
 
-def wheel_of(sdist: Path, project: str, folder: Path) -> Path:
-    """The wheel that an installer makes of the sdist: nothing of the checkout can slip into it."""
+def build_wheel_from_sdist(sdist: Path, project: str, folder: Path) -> Path:
+    """Build a wheel from the sdist, as an installer would, so that no stray file is included."""
     with tempfile.TemporaryDirectory() as unpacked:
         shutil.unpack_archive(sdist, unpacked)
         (tree,) = Path(unpacked).iterdir()
         wheels = Path(unpacked) / "wheels"
         pip = ("-m", "pip", "wheel", "-qq", "--no-deps", "--no-index", "--no-build-isolation")
-        quietly(*pip, "--wheel-dir", str(wheels), str(tree / project), cwd=tree)
+        run_python(*pip, "--wheel-dir", str(wheels), str(tree / project), cwd=tree)
         (wheel,) = wheels.iterdir()
         return Path(shutil.copy(wheel, folder))
 
 
-def quietly(*arguments: str, cwd: Path) -> str:
-    """What this Python prints when it is run so; shown only when it fails."""
-    done = subprocess.run(
+def run_python(*arguments: str, cwd: Path) -> str:
+    """Run this Python with `arguments`, and return its output.
+
+    Print the output only on failure.
+    """
+    result = subprocess.run(
         [sys.executable, *arguments],
         cwd=cwd,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
     )
-    if done.returncode != 0:
-        say(done.stdout)
+    if result.returncode != 0:
+        print_stderr(result.stdout)
         raise Refused("building failed: see above")
-    return done.stdout
+    return result.stdout
 
 
 if __name__ == "__main__":

@@ -14,11 +14,11 @@ from pathlib import Path
 
 from grpc_tools import protoc
 
-from steps import ROOT, say
+from steps import ROOT, print_stderr
 
 FOLDER = ROOT / "etcdmesos" / "adapters" / "etcd" / "etcdrpc"
 TARGET = FOLDER / "descriptors.py"
-START = '''\
+MODULE_HEADER = '''\
 """The messages of etcd's API as descriptors: `make etcd-messages` makes them from the .proto files.
 
 Copyright The etcd Authors, licensed under the Apache License 2.0.
@@ -35,27 +35,27 @@ def descriptors() -> bytes:
 
 _PACKED = """
 '''
-LINE = 96
+LINE_LENGTH = 96
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="write the descriptors of etcd's messages")
     parser.add_argument("--check", action="store_true", help="write nothing; 1 if it is outdated")
     check: bool = parser.parse_args().check
-    made = compiled()
-    # zlib need not pack the same way everywhere: what counts is the content.
-    if TARGET.exists() and content_of(TARGET.read_text()) == made:
+    descriptors = compile_protos()
+    # Compare the uncompressed content, because zlib's output may differ between machines.
+    if TARGET.exists() and stored_descriptors(TARGET.read_text()) == descriptors:
         return 0
     if check:
-        say(f"{TARGET.relative_to(ROOT)} is outdated: run `make etcd-messages`")
+        print_stderr(f"{TARGET.relative_to(ROOT)} is outdated: run `make etcd-messages`")
         return 1
-    packed = base64.b64encode(zlib.compress(made, 9)).decode()
-    lines = [packed[at : at + LINE] for at in range(0, len(packed), LINE)]
-    TARGET.write_text(START + "\n".join(lines) + '\n"""\n')
+    packed = base64.b64encode(zlib.compress(descriptors, 9)).decode()
+    lines = [packed[start : start + LINE_LENGTH] for start in range(0, len(packed), LINE_LENGTH)]
+    TARGET.write_text(MODULE_HEADER + "\n".join(lines) + '\n"""\n')
     return 0
 
 
-def compiled() -> bytes:
+def compile_protos() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         target = Path(folder) / "descriptors"
         files = sorted(path.name for path in FOLDER.glob("*.proto"))
@@ -65,9 +65,9 @@ def compiled() -> bytes:
         return target.read_bytes()
 
 
-def content_of(module: str) -> bytes:
-    found = re.search(r'_PACKED = """(.*?)"""', module, re.DOTALL)
-    return zlib.decompress(base64.b64decode(found[1])) if found else b""
+def stored_descriptors(source: str) -> bytes:
+    match = re.search(r'_PACKED = """(.*?)"""', source, re.DOTALL)
+    return zlib.decompress(base64.b64decode(match[1])) if match else b""
 
 
 if __name__ == "__main__":

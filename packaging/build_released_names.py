@@ -1,7 +1,7 @@
-"""Writes the table of modules in `etcdmesos/released_names.py`: where those of a release are now.
+"""Writes the table in `etcdmesos/released_names.py` that maps released modules to current ones.
 
-`make released-names` runs it after modules were moved or merged: those that are gone lead to the
-one with most of their names.
+Run `make released-names` after you move or merge modules.  A module that no longer exists maps to
+the module that has most of its names.
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ TABLE = Path("etcdmesos/released_names.py")
 
 
 def main() -> None:
-    """Run in the project's folder, with the releases' commits at hand."""
-    there = {module_of(path): names_in(path.read_text()) for path in sources()}
-    before = _table()
+    """Rewrite the table.  Run this in the project's folder, in a clone with the release commits."""
+    current = {module_name(path): defined_names(path.read_text()) for path in sources()}
+    old_table = _load_table()
     table = {}
     for release in RELEASES:
         for path in _git("ls-tree", "-r", "--name-only", release, "etcdmesos", "cli").split():
-            module = module_of(Path(path))
-            if not path.endswith(".py") or module in there:
+            module = module_name(Path(path))
+            if not path.endswith(".py") or module in current:
                 continue
-            names = names_in(_git("show", f"{release}:{path}"))
-            if home := home_of(module, names, there, before):
-                table[module] = home
-    for module, home in sorted(table.items()):
+            names = defined_names(_git("show", f"{release}:{path}"))
+            if successor := find_successor(module, names, current, old_table):
+                table[module] = successor
+    for module, successor in sorted(table.items()):
         # A package that defines no names follows its modules.
-        if (package := module.rpartition(".")[0]) not in there:
-            table.setdefault(package, home.rpartition(".")[0])
-    for module, home in sorted(table.items()):
+        if (package := module.rpartition(".")[0]) not in current:
+            table.setdefault(package, successor.rpartition(".")[0])
+    for module, successor in sorted(table.items()):
         # `from old_package import name` looks in the new package, which the module may have left.
         package, _, name = module.rpartition(".")
         new = table.get(package)
-        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in there:
-            table.setdefault(f"{new}.{name}", home)
+        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in current:
+            table.setdefault(f"{new}.{name}", successor)
     text = TABLE.read_text()
     rows = "".join(f'    "{old}": "{new}",\n' for old, new in sorted(table.items()))
     begin = text.index("{\n", text.index("MODULES:")) + 2
@@ -46,54 +46,59 @@ def main() -> None:
 
 
 def sources() -> Iterator[Path]:
-    """What there is now, each file once."""
+    """Yield each of the project's current source files once."""
     for folder in ("etcdmesos", "cli"):
         for path in Path(folder).rglob("*.py"):
             if not path.is_relative_to("etcdmesos/cli"):  # a link
                 yield path
 
 
-def module_of(path: Path) -> str:
-    """As it is imported."""
+def module_name(path: Path) -> str:
+    """Return the dotted name under which the file at `path` is imported."""
     parts = [part for part in path.with_suffix("").parts if part != "__init__"]
     return ".".join(parts if parts[0] == "etcdmesos" else ["etcdmesos", *parts])
 
 
-def names_in(source: str) -> frozenset[str]:
-    """What a module defines itself."""
-    found = set()
+def defined_names(source: str) -> frozenset[str]:
+    """Return the top-level names that `source` defines, except for its logger."""
+    names = set()
     for node in ast.parse(source).body:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            found.add(node.name)
+            names.add(node.name)
         elif isinstance(node, ast.Assign | ast.AnnAssign):
             targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-            found |= {target.id for target in targets if isinstance(target, ast.Name)}
-    return frozenset(found - {"log", "logger"})
+            names |= {target.id for target in targets if isinstance(target, ast.Name)}
+    return frozenset(names - {"log", "logger"})
 
 
-def home_of(
+def find_successor(
     module: str,
     names: frozenset[str],
-    there: Mapping[str, frozenset[str]],
-    before: Mapping[str, str],
+    current: Mapping[str, frozenset[str]],
+    old_table: Mapping[str, str],
 ) -> str:
-    """Where the table has it so far, or the module with most of `names`, the nearest first; "" when
-    there is none of them."""
-    known = before.get(module, "")
-    while known in before and known not in there:  # a module may return to an old path
-        known = before[known]
-    if known in there:
+    """Return the current module that replaces `module`, or "" if none has any of its `names`.
+
+    A valid entry in `old_table` wins.  Otherwise choose the module with most of `names`, and break
+    a tie by the most similar path.
+    """
+    known = old_table.get(module, "")
+    while known in old_table and known not in current:  # a module may return to an old path
+        known = old_table[known]
+    if known in current:
         return known
 
-    def order(one: str) -> tuple[int, int]:
-        near = len([1 for a, b in zip(one.split("."), module.split("."), strict=False) if a == b])
-        return len(names & there[one]), near
+    def score(candidate: str) -> tuple[int, int]:
+        similarity = len(
+            [1 for a, b in zip(candidate.split("."), module.split("."), strict=False) if a == b]
+        )
+        return len(names & current[candidate]), similarity
 
-    best = max(sorted(there), key=order)
-    return best if names & there[best] else ""
+    best = max(sorted(current), key=score)
+    return best if names & current[best] else ""
 
 
-def _table() -> Mapping[str, str]:
+def _load_table() -> Mapping[str, str]:
     spec = importlib.util.spec_from_file_location("released_names", TABLE)
     assert spec is not None
     assert spec.loader is not None

@@ -19,11 +19,11 @@ NEVER_BUNDLED = {"__pycache__", "site-packages", "dist-packages"}
 
 
 def inputs() -> list[str]:
-    """Every file that an executable may be built from, and some that none uses."""
+    """Return every file that an executable may be built from, including some unused ones."""
     packages = {Path(sysconfig.get_path(name)) for name in ("purelib", "platlib")}
     python = {own_python.STANDARD_LIBRARY, own_python.EXTENSIONS}
-    ours = {ROOT / "etcdmesos", ROOT / "compat" / "http-parser" / "http_parser"}
-    files = {file for folder in (*packages, *python, *ours) for file in files_below(folder)}
+    project = {ROOT / "etcdmesos", ROOT / "compat" / "http-parser" / "http_parser"}
+    files = {file for folder in (*packages, *python, *project) for file in files_below(folder)}
     compiled = [Path(file) for file in files if file.endswith(".so")]
     builders = (ROOT / "packaging").glob("*.py")
     return sorted(files.union(map(str, [*builders, *own_python.system_files(compiled)])))
@@ -37,7 +37,7 @@ def files_below(top: Path) -> Iterator[str]:
 
 
 def fingerprint(files: Iterable[str | Path]) -> str:
-    """Changes when one of the files is added, deleted, replaced or written to.
+    """Return a hash that changes when one of the files is added, deleted, replaced or written to.
 
     It reads no content.  The kernel sets a file's ctime on every change, and dpkg cannot reset it.
     """

@@ -1,10 +1,10 @@
-"""What an executable holds so that its start compiles nothing: code, as this Python marshals it.
+"""Precompiles the byte code of an executable, so that it compiles nothing at startup.
 
-One file holds the modules that the start imports, as the importer of zips unpacks every module
-twice.  Every other module has a .pyc beside its source, which that importer finds by itself.
-Another file holds the methods that attrs writes for our classes, and would compile at each start.
+One file holds the modules that are imported at startup, because zipimport decompresses every module
+twice.  Every other module has a .pyc next to its source, which zipimport finds itself.  Another
+file holds the methods that attrs generates, and would otherwise compile at each start.
 
-All of it must be the same bytes whoever builds, because an executor is known by its hash.
+The output must be reproducible, because an executor is identified by its hash.
 """
 
 import functools
@@ -17,11 +17,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from importlib.util import MAGIC_NUMBER, source_hash
 
-from executable_start import WRITER, compiled, without_numbers
+from executable_start import ATTRS_GENERATOR, compile_like_attrs, without_numbers
 
 from steps import ROOT, Refused
 
-# The flag in a .pyc (PEP 552) that says: valid without a look at the source.
+# The flag (PEP 552) that makes a .pyc valid without a check of its source.
 HASH_NOT_CHECKED = 0b01
 
 # Version 2 of marshal writes values only; later ones also write which objects happened to be shared
@@ -30,10 +30,10 @@ VALUES_ONLY = 2
 MARSHAL_VERSION = VALUES_ONLY if sys.version_info < (3, 14) else 5
 
 WITHOUT_DOCSTRINGS = 2
-"""For the standard library, whose texts nobody asks for; `optimize` as `compile` has it."""
+"""The `optimize` level of `compile` for the standard library, whose docstrings are not needed."""
 
-# Prints what attrs has compiled once its other arguments are imported.
-WATCH_THE_WRITER = """
+# Prints the sources that attrs (the first argument) compiles while the others are imported.
+LIST_ATTRS_SOURCES_SCRIPT = """
 import importlib, json, sys
 written, writer = [], importlib.import_module(sys.argv[1])
 def watched(source, file_name, mode):
@@ -45,8 +45,8 @@ for module in sys.argv[2:]:
 print(json.dumps(written))
 """
 
-# Prints what there is once its arguments are imported.
-WATCH_THE_START = """
+# Imports its arguments, and prints the names of all loaded modules.
+LIST_MODULES_SCRIPT = """
 import importlib, sys
 for module in sys.argv[1:]:
     importlib.import_module(module)
@@ -54,74 +54,76 @@ print(*sys.modules)
 """
 
 
-def beside_source(name: str, source: bytes, optimize: int = 0) -> bytes:
-    """What the .pyc of the archive's file `name` holds; valid without a look at the source.
+def pyc_content(name: str, source: bytes, optimize: int = 0) -> bytes:
+    """Return the .pyc for the archive's file `name`.  Python does not check it against the source.
 
-    Another Python than this one finds the wrong magic number in it and compiles the source.
+    Another version of Python finds the wrong magic number in it, and compiles the source instead.
     """
     head = MAGIC_NUMBER + HASH_NOT_CHECKED.to_bytes(4, "little") + source_hash(source)
-    return head + code_of(source, name, optimize)
+    return head + marshalled_code(source, name, optimize)
 
 
 @dataclass(frozen=True)
-class Prepared:
-    """Modules whose code lies ready in one file."""
+class PreparedCode:
+    """The precompiled code of several modules, stored in one file."""
 
     file: bytes
-    """Its content, as executable_start.py reads it."""
+    """The file's content, in the format that executable_start.py reads."""
     sources: frozenset[str]
-    """The files of the modules that are in it."""
+    """The names of the source files that were compiled into it."""
 
 
-def prepared(modules: Iterable[str], content: Mapping[str, bytes], optimize: int = 0) -> Prepared:
-    """The code of those `modules` whose sources are in `content`."""
-    found = {}
+def prepare_modules(
+    modules: Iterable[str], content: Mapping[str, bytes], optimize: int = 0
+) -> PreparedCode:
+    """Compile those of `modules` whose sources are in `content`."""
+    by_module = {}
     for module in sorted(modules):
         base = module.replace(".", "/")
         for name in (f"{base}/__init__.py", f"{base}.py"):
             if name in content:
-                found[module] = (name, code_of(content[name], name, optimize))
+                by_module[module] = (name, marshalled_code(content[name], name, optimize))
                 break
-    return Prepared(
-        file=MAGIC_NUMBER + marshal.dumps(found, VALUES_ONLY),
-        sources=frozenset(name for name, _ in found.values()),
+    return PreparedCode(
+        file=MAGIC_NUMBER + marshal.dumps(by_module, VALUES_ONLY),
+        sources=frozenset(name for name, _ in by_module.values()),
     )
 
 
-def written_by_attrs(modules: Iterable[str]) -> bytes:
-    """The methods that attrs writes for `modules`, as executable_start.py reads them."""
-    written = json.loads(_said_by(WATCH_THE_WRITER, WRITER, *modules))
+def prepare_attrs_methods(modules: Iterable[str]) -> bytes:
+    """Compile the methods that attrs generates for `modules`, for executable_start.py to load."""
+    generated = json.loads(_script_output(LIST_ATTRS_SOURCES_SCRIPT, ATTRS_GENERATOR, *modules))
     code = {
         (file_name, without_numbers(source)): marshal.dumps(
-            compiled(source, file_name), MARSHAL_VERSION
+            compile_like_attrs(source, file_name), MARSHAL_VERSION
         )
-        for file_name, source in sorted(written)
+        for file_name, source in sorted(generated)
     }
     return MAGIC_NUMBER + marshal.dumps(code, MARSHAL_VERSION)
 
 
 def imported_by(modules: Iterable[str], *options: str) -> frozenset[str]:
     """Return all modules that a Python with these `options` has after it imports `modules`."""
-    return frozenset(_said_by(WATCH_THE_START, *modules, options=options).split())
+    return frozenset(_script_output(LIST_MODULES_SCRIPT, *modules, options=options).split())
 
 
-def _said_by(program: str, *arguments: str, options: Iterable[str] = ()) -> str:
-    """What `program` prints, which imports its arguments."""
-    # pip names the environment that it builds a wheel in by PYTHONPATH, too.
+def _script_output(script: str, *arguments: str, options: Iterable[str] = ()) -> str:
+    """Run the Python `script`, which imports its arguments, and return its output."""
+    # Keep the existing PYTHONPATH, through which pip provides its build environment.
     path = os.pathsep.join([str(ROOT), *filter(None, [os.environ.get("PYTHONPATH")])])
-    done = subprocess.run(
-        [sys.executable, *options, "-c", program, *arguments],
+    result = subprocess.run(
+        [sys.executable, *options, "-c", script, *arguments],
         # attrs writes the hash of each class's name into its methods.
         env={**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0"},
         stdout=subprocess.PIPE,
         text=True,
     )
-    if done.returncode != 0:
+    if result.returncode != 0:
         raise Refused("a module cannot be imported: see above")
-    return done.stdout
+    return result.stdout
 
 
 @functools.cache  # Executables have most of their modules in common.
-def code_of(source: bytes, name: str, optimize: int) -> bytes:
+def marshalled_code(source: bytes, name: str, optimize: int) -> bytes:
     code = compile(source, name, "exec", dont_inherit=True, optimize=optimize)
     return marshal.dumps(code, MARSHAL_VERSION)

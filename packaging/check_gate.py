@@ -26,18 +26,18 @@ GUARDED_FIELDS = frozenset(("leftovers", "released"))
 
 
 def created_in(source: str) -> Iterator[tuple[int, str]]:
-    """The line and name of each destructive value that `source` creates."""
+    """Yield the line and name of each destructive value that `source` creates."""
     tree = ast.parse(source)
-    renamed = {one.asname: one.name for one in ast.walk(tree) if isinstance(one, ast.alias)}
+    aliases = {node.asname: node.name for node in ast.walk(tree) if isinstance(node, ast.alias)}
     for call in ast.walk(tree):
         if isinstance(call, ast.Call):
             called = ast.unparse(call.func).rpartition(".")[2]
-            if (name := renamed.get(called, called)) in DESTRUCTIVE:
+            if (name := aliases.get(called, called)) in DESTRUCTIVE:
                 yield call.lineno, name
 
 
 def set_in(source: str) -> Iterator[tuple[int, str]]:
-    """The line and name of each guarded field that `source` sets."""
+    """Yield the line and name of each guarded field that `source` sets."""
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.keyword) and node.arg in GUARDED_FIELDS:
             yield node.lineno, node.arg
@@ -51,15 +51,15 @@ def _violations(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def main() -> int:
-    """Run in the project's folder."""
-    found = [
+    """Print each violation, and return the exit status.  Run this in the project's folder."""
+    violations = [
         f"{path}:{line}: only the gate {action}: propose an act to {GATE}"
         for path in sorted(CLUSTER.rglob("*.py"))
         if path != GATE
         for line, action in _violations(path)
     ]
-    sys.stderr.writelines(f"{line}\n" for line in found)
-    return 1 if found else 0
+    sys.stderr.writelines(f"{line}\n" for line in violations)
+    return 1 if violations else 0
 
 
 if __name__ == "__main__":

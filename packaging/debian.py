@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Debian's packages: most without installing them, by apt in a folder of its own and dpkg as an
-unpacker.
+"""Downloads and unpacks Debian packages, with apt working in a private folder.
 
-As a program it installs what tests start and a bare Debian lacks: all, or the programs named.
+apt verifies the packages against Debian's keys.  Nothing is installed, no service starts, root is
+not needed, and the machine's apt setup is unchanged.  Only `install` really installs packages.
 
-apt fetches and checks against Debian's keys.  Nothing is installed, no service starts, root is not
-needed, and the machine's own apt setup stays as it is.  `install` is for what can't be had so.
+As a script, this installs the missing programs that tests need: all, or those named as arguments.
 """
 
 import os
@@ -14,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from steps import INTERRUPTED, Refused, as_root, progress, run, say
+from steps import INTERRUPTED, Refused, print_stderr, progress, run, sudo_prefix
 
 KEYRINGS = [
     Path("/usr/share/keyrings/debian-archive-keyring.gpg"),
@@ -23,7 +22,7 @@ KEYRINGS = [
 
 
 def why_no_apt() -> str | None:
-    """Why Debian's packages cannot be had here; None if they can."""
+    """Return why Debian packages cannot be downloaded on this machine, or None if they can."""
     for program in ("apt-get", "apt-cache", "dpkg"):
         if shutil.which(program) is None:
             return f"there is no {program}"
@@ -35,7 +34,7 @@ def why_no_apt() -> str | None:
 
 
 def debian_mirror() -> str | None:
-    """The mirror that this machine's own apt uses."""
+    """Return the URL of the Debian mirror that this machine's apt uses, or None."""
     targets = subprocess.run(
         ["apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE)", "Created-By: Packages"],
         stdout=subprocess.PIPE,
@@ -43,17 +42,17 @@ def debian_mirror() -> str | None:
     )
     for line in targets.stdout.splitlines():
         uri, _, release = line.partition(" ")
-        # Not the security archive, nor a third party's.  A wrong guess does no harm: what Debian's
-        # keys did not sign is refused below.
+        # Skip the security archive and third-party archives.  A wrong guess is harmless, because
+        # `private_apt` accepts only what Debian's keys have signed.
         if uri.rstrip("/").endswith("/debian") and "-" not in release:
             return uri
     return None
 
 
 def private_apt(suite: str, folder: Path) -> list[str]:
-    """The options that make apt work in `folder` alone, on one suite, with Debian's keys only.
+    """Set up apt in `folder` for one suite, with only Debian's keys, and return apt's options.
 
-    The suite's lists are fetched.  Raises Refused.
+    This downloads the suite's package lists.  Raises Refused.
     """
     for name in ("lists/partial", "cache/archives/partial"):
         (folder / name).mkdir(parents=True)
@@ -61,7 +60,7 @@ def private_apt(suite: str, folder: Path) -> list[str]:
     keyring = next(keyring for keyring in KEYRINGS if keyring.exists())
     sources_list = folder / "sources.list"
     sources_list.write_text(f"deb [signed-by={keyring}] {debian_mirror()} {suite} main\n")
-    # -c comes last of all of apt's settings, so it can undo the machine's.
+    # apt reads the file of -c last, so it overrides the machine's settings.
     configuration = folder / "apt.conf"
     configuration.write_text(
         f"""
@@ -93,12 +92,12 @@ def private_apt(suite: str, folder: Path) -> list[str]:
 
 
 def with_dependencies(apt: list[str], packages: list[str]) -> list[str]:
-    """`packages` and all that they depend on, as if nothing were installed."""
-    question = ["apt-get", *apt, "-qq", "--simulate", "--no-install-recommends", "install"]
-    answer = subprocess.run([*question, *packages], stdout=subprocess.PIPE, text=True)
-    if answer.returncode != 0:
+    """Return `packages` and all their dependencies, as if nothing were installed."""
+    simulate = ["apt-get", *apt, "-qq", "--simulate", "--no-install-recommends", "install"]
+    result = subprocess.run([*simulate, *packages], stdout=subprocess.PIPE, text=True)
+    if result.returncode != 0:
         raise Refused(f"Debian's archive has no {' and '.join(packages)} that fit together")
-    lines = [line.split() for line in answer.stdout.splitlines()]
+    lines = [line.split() for line in result.stdout.splitlines()]
     return [words[1] for words in lines if words[0] == "Inst"]
 
 
@@ -110,26 +109,26 @@ def unpack(apt: list[str], packages: list[str], folder: Path) -> None:
 
 
 def install(*packages: str) -> None:
-    """Install them on this machine.  Raises Refused where that can't be done."""
-    become_root = as_root()
+    """Install `packages` on this machine.  Raises Refused if that fails."""
+    become_root = sudo_prefix()
     if shutil.which("apt-get") is None or (become_root and shutil.which("sudo") is None):
         raise Refused(f"run `apt-get install {' '.join(packages)}` as root")
     apt = [*become_root, "apt-get", "-qq"]
-    install_them = [*apt, "install", "-y", "--no-install-recommends", *packages]
+    install_command = [*apt, "install", "-y", "--no-install-recommends", *packages]
     with progress(lambda: f"apt-get: installing {', '.join(packages)}"):
         # A fresh machine has no package lists yet.
-        for command in (install_them, [*apt, "update"], install_them):
-            said = subprocess.run(
+        for command in (install_command, [*apt, "update"], install_command):
+            result = subprocess.run(
                 command,
                 env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
                 text=True,
             )
-            if command is install_them and said.returncode == 0:
+            if command is install_command and result.returncode == 0:
                 return
-    complaint = [line for line in said.stdout.splitlines() if line.startswith("E:")]
-    raise Refused((complaint or [f"`{' '.join(install_them)}` failed"])[0])
+    errors = [line for line in result.stdout.splitlines() if line.startswith("E:")]
+    raise Refused((errors or [f"`{' '.join(install_command)}` failed"])[0])
 
 
 PROGRAMS = {
@@ -140,7 +139,7 @@ PROGRAMS = {
     # For the dashboard.
     "chromium": "chromium",
     "chromedriver": "chromium-driver",
-    # For hosts that are cut off.
+    # For network partitions between hosts.
     "ip": "iproute2",
     "nft": "nftables",
     # Reads encrypted backups without this product.
@@ -148,19 +147,19 @@ PROGRAMS = {
     # For disks that are slow.
     "strace": "strace",
 }
-"""By program, Debian's package that has it."""
+"""The Debian package that provides each program."""
 
 
 def main() -> int:
-    """What can't be installed is named in one line: the tests that need it are skipped."""
+    """Install the missing programs.  A failure only prints a line, as their tests are skipped."""
     wanted = sys.argv[1:] or list(PROGRAMS)
     missing = [PROGRAMS[program] for program in wanted if not shutil.which(program)]
     try:
         if missing:
-            say(f"tests: installing Debian's {', '.join(missing)}")
+            print_stderr(f"tests: installing Debian's {', '.join(missing)}")
             install(*missing)
     except Refused as refused:
-        say(f"tests: what needs {', '.join(missing)} is skipped: {refused}")
+        print_stderr(f"tests: what needs {', '.join(missing)} is skipped: {refused}")
     except KeyboardInterrupt:
         return INTERRUPTED
     return 0

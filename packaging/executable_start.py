@@ -1,8 +1,8 @@
-"""How an executable in bin/ starts; build_bin.py puts this file into each of them.
+"""The startup code of the executables in bin/.  build_bin.py puts this file into each of them.
 
-By then it has a Python that fits: one of the host, or the one that it brought (own_python.py).  Its
-modules are loaded from code that lies ready; byte_code.py makes that, and says why.  This is
-imported before anything else, so it imports nothing that is not in the interpreter itself.
+It runs on a matching Python: the host's, or the bundled one (own_python.py).  It loads modules from
+precompiled code, for the reasons that byte_code.py gives.  This module is imported first, so at the
+top level it imports only modules that are built into the interpreter.
 """
 
 import _frozen_importlib as importing
@@ -12,51 +12,51 @@ import sys
 from _frozen_importlib_external import MAGIC_NUMBER
 
 INTERRUPTED = 130
-"""The exit status of what Ctrl-C ended, as shells have it."""
+"""The exit status that shells use for SIGINT."""
 TYPE_CHECKING = False
-if TYPE_CHECKING:  # typing is imported by what follows, not by this
+if TYPE_CHECKING:  # avoids importing typing at this stage
     from importlib.machinery import ModuleSpec
     from threading import Thread
     from types import CodeType, ModuleType
     from typing import IO, Any
     from zipimport import zipimporter
 
-AUTHORITIES = (
+CA_BUNDLE_PATHS = (
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 )
-"""Where systems have the certificates that they trust."""
-LASTING = ("etcdmesos.cli.scheduler", "etcdmesos.cli.proxy")
-"""What runs for months."""
+"""The paths at which Linux distributions store their trusted CA certificates."""
+DAEMON_ENTRIES = ("etcdmesos.cli.scheduler", "etcdmesos.cli.proxy")
+"""The entry modules of the programs that run for months."""
 
 
 def start(entry: str, native: "dict[str, str]") -> None:
     """Run main() of the module `entry`.
 
-    `native` says, by name, where in the archive compiled modules lie.
+    `native` maps the name of each extension module to its path in the archive.
     """
     import gc
 
-    # What is imported stays.  To look for garbage in it takes a tenth of the start.
+    # Imported objects stay alive, and scanning them for garbage takes a tenth of the startup time.
     gc.disable()
     archive = __loader__  # type: ignore[name-defined]
     own_python = os.path.exists(f"{sys.prefix}/{OWN_PYTHON}")
     if own_python:
-        settle_own_python()
+        configure_bundled_python()
     try:
         use(archive, own_python)
         if native:
             sys.meta_path.insert(0, NativeModules(native))
-        copying = read_from_a_copy(archive.archive) if entry in LASTING else None
+        copy_thread = read_from_a_copy(archive.archive) if entry in DAEMON_ENTRIES else None
         import importlib
 
         main = importlib.import_module(entry).main
-        if copying is not None:
-            copying.join()
+        if copy_thread is not None:
+            copy_thread.join()
     except KeyboardInterrupt:
-        # Nothing was begun, and where the imports stood is of no interest.
+        # The program has done nothing yet, so a traceback of the imports is of no use.
         sys.exit(INTERRUPTED)
     gc.freeze()
     gc.enable()
@@ -94,28 +94,29 @@ def read_from_a_copy(path: str) -> "Thread":
     return thread
 
 
-def settle_own_python() -> None:
-    """Make good what differs from a Python that is installed."""
+def configure_bundled_python() -> None:
+    """Make the bundled Python behave like an installed one."""
     sys.executable = f"{sys.prefix}/{OWN_PYTHON}"
-    # Its OpenSSL looks where the system has them that it was built on.
+    # The bundled OpenSSL looks for CA certificates at the build machine's path.
     if "SSL_CERT_FILE" not in os.environ and "SSL_CERT_DIR" not in os.environ:
-        for path in filter(os.path.exists, AUTHORITIES):
+        for path in filter(os.path.exists, CA_BUNDLE_PATHS):
             os.environ["SSL_CERT_FILE"] = path
             break
     # Otherwise `top` and the like show the name of the loader.
     with open("/proc/self/comm", "w") as name:
         name.write(os.path.basename(sys.argv[0]))
     with open("/proc/self/status", "rb") as status:
+        # Mode 2 means that a seccomp filter is active.
         if b"\nSeccomp:\t2" in status.read():
-            do_without_clone3()
+            work_around_blocked_clone3()
 
 
 CLONE3 = 435
-"""The number of that system call, on x86, ARM, POWER, s390 and RISC-V alike."""
+"""The number of the clone3 system call, which is the same on x86, ARM, POWER, s390 and RISC-V."""
 PR_SET_SECCOMP, SECCOMP_MODE_FILTER, PR_SET_NO_NEW_PRIVS = 22, 2, 38
 
 
-def do_without_clone3() -> None:
+def work_around_blocked_clone3() -> None:
     """Make threads work under a seccomp profile that answers clone3 with EPERM, or exit.
 
     Profiles that are older than clone3 do so.  glibc falls back to clone only after ENOSYS, so this
@@ -130,7 +131,7 @@ def do_without_clone3() -> None:
     libc = ctypes.CDLL(None, use_errno=True)
 
     def call(function: "Any", *arguments: int) -> int:
-        """Returns errno, or 0."""
+        """Call a libc function, and return errno, or 0 on success."""
         padded = (*arguments, 0, 0, 0, 0)[:5]
         return ctypes.get_errno() if function(*map(ctypes.c_ulong, padded)) == -1 else 0
 
@@ -156,10 +157,10 @@ def do_without_clone3() -> None:
 
 
 class NativeModules:
-    """Finds the compiled modules in the archive.
+    """An import finder for the extension modules in the archive.
 
-    The system's loader wants a file, and nothing may be left behind on the host: so a module is
-    unpacked into memory, and loaded from there.
+    The dynamic loader needs a file, but no files may be left on the host.  So each module is
+    unpacked into an in-memory file, and loaded from there.
     """
 
     def __init__(self, native: "dict[str, str]") -> None:
@@ -168,7 +169,7 @@ class NativeModules:
     def find_spec(
         self, name: str, _path: object = None, _target: object = None
     ) -> "ModuleSpec | None":
-        """What importlib asks of a finder; None if the module is not one of ours."""
+        """Unpack the extension module `name` and return its spec, or None if it is not bundled."""
         if name not in self._native:
             return None
         from importlib.machinery import ExtensionFileLoader
@@ -177,7 +178,7 @@ class NativeModules:
         from etcdmesos.memory_file import memory_file
 
         content = __loader__.get_data(self._native[name])  # type: ignore[name-defined]
-        # The descriptor stays open, a few bytes: what is loaded cannot be unloaded either.
+        # The descriptor is never closed, because an extension module cannot be unloaded either.
         descriptor = memory_file(name)
         with open(descriptor, "wb", closefd=False) as file:
             file.write(content)
@@ -187,63 +188,68 @@ class NativeModules:
 
 
 PREPARED = "prepared.bin"
-"""The file in the archive: the magic number of the Python that it is for, and the code."""
+"""The archive's file of precompiled modules: Python's magic number, and then the code."""
 PREPARED_LIBRARY = "library.bin"
-"""The same of the standard library, for the Python that an executable brings."""
+"""The file of precompiled standard library modules, for the bundled Python."""
 PREPARED_METHODS = "methods.bin"
-"""The same of what WRITER compiles: by name and source."""
-WRITER = "attr._make"
-"""The module of attrs that writes methods for each class, and compiles them."""
+"""The file of precompiled attrs methods, by file name and source."""
+ATTRS_GENERATOR = "attr._make"
+"""The module of attrs that generates and compiles the methods of each class."""
 ANNOTATIONS_AS_TEXT = 0x1000000
-"""`from __future__ import annotations`, which is in force in WRITER."""
+"""The compiler flag of `from __future__ import annotations`, which ATTRS_GENERATOR uses."""
 SIGNS_AND_DIGITS = dict.fromkeys(b"-0123456789")
 OWN_PYTHON = "etcd-mesos-python"
-"""In the folder of that Python: starts it as if it were installed."""
+"""The name of the wrapper script that starts the bundled Python, in that Python's folder."""
 
 
 def use(archive: "zipimporter", own_python: bool) -> None:
-    """Have imports served from the prepared code of `archive`."""
-    ready = {PREPARED: archive.archive}
+    """Install the import finders that load modules from the precompiled code in `archive`."""
+    base_paths = {PREPARED: archive.archive}
     if own_python:
-        # Its packages are in a zip, which is on the path: behind this archive, the first one.
-        ready[PREPARED_LIBRARY] = sys.path[1]
-    for name, place in ready.items():
-        sys.meta_path.insert(0, PreparedModules(archive, place, content_of(archive, name)))
+        # The standard library's zip is the first entry of sys.path after this archive.
+        base_paths[PREPARED_LIBRARY] = sys.path[1]
+    for name, base_path in base_paths.items():
+        sys.meta_path.insert(
+            0, PreparedModules(archive, base_path, load_prepared_file(archive, name))
+        )
 
 
-def content_of(archive: "zipimporter", name: str) -> "dict[Any, Any]":
-    """Of the prepared file `name`."""
+def load_prepared_file(archive: "zipimporter", name: str) -> "dict[Any, Any]":
+    """Return the table in the precompiled file `name`.  Exit if it is for another Python."""
     content = memoryview(archive.get_data(name))
     if content[: len(MAGIC_NUMBER)] != MAGIC_NUMBER:
         sys.exit(f"{archive.archive}: start it by its name, and it finds a Python that fits")
-    found: dict[Any, Any] = marshal.loads(content[len(MAGIC_NUMBER) :])  # noqa: S302 - it is ours
-    return found
+    table: dict[Any, Any] = marshal.loads(content[len(MAGIC_NUMBER) :])  # noqa: S302 - our own file
+    return table
 
 
-def compiled(source: str, file_name: str, mode: str = "exec") -> "CodeType":
-    """As WRITER compiles it."""
+def compile_like_attrs(source: str, file_name: str, mode: str = "exec") -> "CodeType":
+    """Compile `source` with the same flags as attrs."""
     code: CodeType = compile(source, file_name, mode, ANNOTATIONS_AS_TEXT, dont_inherit=True)
     return code
 
 
 class PreparedModules:
-    """Finder and loader of `modules`: by name, the file below `place` and its code."""
+    """An import finder and loader for precompiled modules.
+
+    `modules` maps each name to its file, relative to `base_path`, and its marshalled code.
+    """
 
     def __init__(
-        self, archive: "zipimporter", place: str, modules: "dict[str, tuple[str, bytes]]"
+        self, archive: "zipimporter", base_path: str, modules: "dict[str, tuple[str, bytes]]"
     ) -> None:
         self._archive = archive
-        self._place = place
+        self._base_path = base_path
         self._files = {name: file for name, (file, _) in modules.items()}
         self._code = {name: code for name, (_, code) in modules.items()}
 
     def find_spec(
         self, name: str, _path: object = None, _target: object = None
     ) -> "ModuleSpec | None":
-        """What importlib asks of a finder; None if the module is not one of these."""
+        """Return the spec of the module `name`, or None if there is no precompiled code for it."""
         if name not in self._code:
             return None
-        file_name = f"{self._place}/{self._files[name]}"
+        file_name = f"{self._base_path}/{self._files[name]}"
         spec: ModuleSpec = importing.ModuleSpec(name, self, origin=file_name)  # type: ignore[arg-type]
         spec.has_location = True
         if file_name.endswith("/__init__.py"):
@@ -251,44 +257,50 @@ class PreparedModules:
         return spec
 
     def create_module(self, _spec: "ModuleSpec") -> None:
-        """An ordinary one."""
+        """Return None, so that importlib creates the module in the default way."""
 
     def exec_module(self, module: "ModuleType") -> None:
         """Run a module's code, and free its memory.  A second import reads the archive."""
         code = self._code.pop(module.__name__)
-        if module.__name__ == WRITER:
-            methods = PreparedMethods(content_of(self._archive, PREPARED_METHODS))
+        if module.__name__ == ATTRS_GENERATOR:
+            methods = PreparedMethods(load_prepared_file(self._archive, PREPARED_METHODS))
             module.__dict__["compile"] = methods.code
         exec(marshal.loads(code), module.__dict__)  # noqa: S102, S302 - our own archive
 
     def get_source(self, name: str) -> "str | None":
-        """For tracebacks; of the standard library there is none."""
+        """Return a module's source for tracebacks, or None for the standard library."""
         try:
             return self.get_data(self._files[name]).decode()
         except OSError:
             return None
 
     def get_data(self, path: str) -> bytes:
-        """The file of that name in the archive; the archive's own path may come before it."""
+        """Return the content of a file in the archive.
+
+        `path` may start with the archive's path.
+        """
         return self._archive.get_data(path)
 
 
 def without_numbers(source: str) -> str:
-    """What is the same of `source` in every process: attrs makes each class's hash begin with that
-    of its name, which any other number can stand in for."""
+    """Return `source` without digits and minus signs, so that it is the same in every process.
+
+    attrs seeds each `__hash__` with the hash of the class's name, which differs between processes.
+    Any other number works equally well.
+    """
     return source.translate(SIGNS_AND_DIGITS)
 
 
 class PreparedMethods:
-    """Stands in for compile() in WRITER."""
+    """Replaces compile() in attrs with a lookup of precompiled methods."""
 
     def __init__(self, methods: "dict[tuple[str, str], bytes]") -> None:
         self._methods = methods
 
     def code(self, source: str, file_name: str, mode: str) -> "CodeType":
-        """Of `source`; compiled only if it was written after the start."""
-        ready = self._methods.get((file_name, without_numbers(source)))
-        if ready is None:
-            return compiled(source, file_name, mode)
-        code: CodeType = marshal.loads(ready)  # noqa: S302 - our own archive
+        """Return the precompiled code for `source`, or compile it if there is none."""
+        marshalled = self._methods.get((file_name, without_numbers(source)))
+        if marshalled is None:
+            return compile_like_attrs(source, file_name, mode)
+        code: CodeType = marshal.loads(marshalled)  # noqa: S302 - our own archive
         return code

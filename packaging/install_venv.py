@@ -26,23 +26,23 @@ from steps import (
     OLDEST_PYTHON,
     ROOT,
     Refused,
-    one_at_a_time,
+    exclusive_lock,
+    print_stderr,
     progress,
     run,
-    say,
 )
 
 VENV = ROOT / ".venv"
 PYTHON = VENV / "bin" / "python"
 LOCK = ROOT / "requirements.lock"
 BUILD_LOCK = ROOT / "packaging" / "build.lock"
-OURS = ["compat/http-parser", "."]
+EDITABLE_PROJECTS = ["compat/http-parser", "."]
 RUNTIME = {"etcd-mesos (pyproject.toml)", "packaging", "pymesos"}
 """The runtime stage installs these and their dependencies.  The lock's comments use these names."""
-FETCHES = ("Collecting ", "Processing ")
-"""How pip begins a line about a package that is not there yet."""
-INSTALLS = ("Building ", "Installing ")
-"""The same once it has them all."""
+FETCH_PREFIXES = ("Collecting ", "Processing ")
+"""The prefixes of pip's output lines while it fetches packages."""
+INSTALL_PREFIXES = ("Building ", "Installing ")
+"""The prefixes of pip's output lines after it has fetched all packages."""
 
 
 def main() -> int:
@@ -51,11 +51,11 @@ def main() -> int:
     parser.add_argument("--stage", choices=stages, help="default: all of them")
     only = parser.parse_args().stage
     try:
-        with one_at_a_time("venv"):
+        with exclusive_lock("venv"):
             for name in [only] if only else stages:
                 stages[name]()
     except Refused as refused:
-        say(f"make venv: {refused}")
+        print_stderr(f"make venv: {refused}")
         return 1
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -71,59 +71,63 @@ def make_venv() -> None:
     if venv_python_version() == f"{sys.version_info.major}.{sys.version_info.minor}":
         return
     ensure_ensurepip()
-    say("venv: creating .venv")
-    # --clear: one of another Python, or half made, is of no use.
+    print_stderr("venv: creating .venv")
+    # --clear discards a .venv that is incomplete, or that belongs to another Python.
     run([sys.executable, "-m", "venv", "--clear", str(VENV)])
 
 
 def venv_python_version() -> str:
-    """The version of the Python in .venv whose pip works, "" if there is none."""
+    """Return the version of the Python in .venv, or "" if it is missing or has no working pip."""
     if not PYTHON.exists():
         return ""
     probe = "import pip, sys; print('%d.%d' % sys.version_info[:2])"
-    answer = subprocess.run(
+    result = subprocess.run(
         [PYTHON, "-c", probe], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
     )
-    return answer.stdout.strip() if answer.returncode == 0 else ""
+    return result.stdout.strip() if result.returncode == 0 else ""
 
 
 def ensure_ensurepip() -> None:
-    """Debian keeps a part of venv in a package of its own, which a fresh machine lacks."""
+    """Install ensurepip if it is missing.  Debian ships it in a separate package."""
     if importlib.util.find_spec("ensurepip") is not None:
         return
     version = f"{sys.version_info.major}.{sys.version_info.minor}"
     package = f"python{version}-venv"
     if shutil.which("apt-get") is None:
         raise Refused(f"Python {version} has no ensurepip: install its venv package")
-    say(f"venv: installing Debian's {package}")
+    print_stderr(f"venv: installing Debian's {package}")
     debian.install(package)
 
 
 def install_runtime() -> None:
     entries = runtime_entries(LOCK.read_text())
-    say(f"venv: installing {len(entries)} packages for the executables")
+    print_stderr(f"venv: installing {len(entries)} packages for the executables")
     install_locked(BUILD_LOCK)
     with tempfile.NamedTemporaryFile("w", suffix=".lock") as part:
         part.writelines(entries)
         part.flush()
         install_locked(Path(part.name))
-    pip_install(*(f"--editable={ROOT / folder}" for folder in OURS))
-    remove_what_is_no_longer_locked(locked_names(BUILD_LOCK) | locked_names(LOCK))
-    # Where the scheduler of .venv looks for what agents fetch: beside itself, as in a wheel's.
+    pip_install(*(f"--editable={ROOT / folder}" for folder in EDITABLE_PROJECTS))
+    remove_unlocked_packages(locked_names(BUILD_LOCK) | locked_names(LOCK))
+    # The scheduler in .venv looks for the executor next to itself, where a wheel installs it.
     executor = PYTHON.with_name("etcd-mesos-executor")
     executor.unlink(missing_ok=True)
     executor.symlink_to(ROOT / "bin" / executor.name)
 
 
 def install_tools() -> None:
-    say("venv: installing the tools for tests and checks")
+    print_stderr("venv: installing the tools for tests and checks")
     install_locked(LOCK)
-    # On all processors; pip would use one.  A file that does not compile fails when it is imported.
+    # Compile on all processors, where pip would use one.  Errors are ignored: a file that does not
+    # compile fails when it is imported.
     subprocess.run([PYTHON, "-W", "ignore", "-m", "compileall", "-qq", "-j0", VENV / "lib"])
 
 
 def runtime_entries(lock: str) -> list[str]:
-    """The entries of RUNTIME and its dependencies.  "# via" in an entry says what depends on it."""
+    """Return the lock file's entries for RUNTIME and its dependencies.
+
+    The "# via" comment of an entry lists the packages that depend on it.
+    """
     entries = {
         entry[1]: entry[0] for entry in re.finditer(r"^([a-z0-9-]+)==.*\n( .*\n)*", lock, re.M)
     }
@@ -142,28 +146,29 @@ def install_locked(lock: Path) -> None:
 
 
 def pip_install(*arguments: str) -> None:
+    """Run `pip install` in .venv, and show only its progress and errors.  Raises Refused."""
     pip = [str(PYTHON), "-m", "pip", "install", "--disable-pip-version-check", "--no-deps"]
     # Without isolation the sdists (etcd3, pymesos) are built by the locked setuptools, and not by
     # whatever the registry has today.
     command = [*pip, "--no-build-isolation", "--no-compile", "--progress-bar=off", *arguments]
-    said: list[str] = []
+    output: list[str] = []
 
-    def at() -> str:
-        if any(line.startswith(INSTALLS) for line in said):
+    def status_text() -> str:
+        if any(line.startswith(INSTALL_PREFIXES) for line in output):
             return "venv: installing"
-        return f"venv: {sum(line.startswith(FETCHES) for line in said)} packages fetched"
+        return f"venv: {sum(line.startswith(FETCH_PREFIXES) for line in output)} packages fetched"
 
     with (
-        progress(at),
+        progress(status_text),
         subprocess.Popen(
             command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         ) as process,
     ):
-        said.extend(process.stdout or ())
+        output.extend(process.stdout or ())
     if process.returncode != 0:
-        # Notices about the machine's own pip settings are not ours to show; errors are.
-        first = next((n for n, line in enumerate(said) if "ERROR" in line), 0)
-        say("".join(said[first:]).rstrip())
+        # Skip the output before the first error, such as notices about the machine's pip settings.
+        first_error = next((n for n, line in enumerate(output) if "ERROR" in line), 0)
+        print_stderr("".join(output[first_error:]).rstrip())
         raise Refused(f"`{' '.join(command)}` ended with status {process.returncode}")
 
 
@@ -171,11 +176,11 @@ def locked_names(lock: Path) -> set[str]:
     return set(re.findall(r"^([a-z0-9-]+)==", lock.read_text(), flags=re.MULTILINE))
 
 
-def remove_what_is_no_longer_locked(locked: set[str]) -> None:
-    """A package that left the lock must go, or an import of it would still work here only."""
+def remove_unlocked_packages(locked: set[str]) -> None:
+    """Uninstall packages that are no longer locked, or their imports would work only here."""
     listing = "import importlib.metadata as m\nfor d in m.distributions(): print(d.name)"
-    answer = subprocess.run([PYTHON, "-c", listing], stdout=subprocess.PIPE, text=True, check=True)
-    installed = {re.sub(r"[-_.]+", "-", name).lower() for name in answer.stdout.split()}
+    result = subprocess.run([PYTHON, "-c", listing], stdout=subprocess.PIPE, text=True, check=True)
+    installed = {re.sub(r"[-_.]+", "-", name).lower() for name in result.stdout.split()}
     surplus = sorted(installed - locked - {"pip", "etcd-mesos", "http-parser"})
     if surplus:
         run([str(PYTHON), "-m", "pip", "uninstall", "-qq", "--yes", *surplus])

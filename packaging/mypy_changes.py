@@ -1,7 +1,7 @@
-"""A plugin for mypy: the keywords of `StepContext.update` and its like are fields that exist.
+"""A mypy plugin that checks the keyword arguments of `StepContext.update` and similar methods.
 
-`update` replaces fields of the context's model; `update_record`, `with_etcd` and the like replace
-those of the record, or of whatever their name says.  Without this, mypy would let pass every
+`update` replaces fields of the context's model.  `update_record`, `with_etcd` and similar methods
+replace fields of the attribute in their name.  Without this plugin, mypy would accept every
 misspelt field and wrong type.
 """
 
@@ -17,17 +17,18 @@ from mypy.types import CallableType, Instance, Type, UnionType, get_proper_type
 
 
 def plugin(_version: str) -> type[Plugin]:
-    """What mypy looks for."""
+    """Return the plugin's class.  This is mypy's entry point."""
     return Changes
 
 
 class Changes(Plugin):
-    """Gives such methods a keyword for each field instead of `**changes: Any`."""
+    """Gives the update methods a keyword for each field, instead of `**changes: Any`."""
 
     def get_method_signature_hook(
         self, fullname: str
     ) -> Callable[[MethodSigContext], CallableType] | None:
-        """A hook for the methods named above."""
+        """Return a signature hook if `fullname` is an update or "with" method of a context
+        class."""
         owner, _, method = fullname.rpartition(".")
         kind, _, name = method.partition("_")
         if not owner.endswith("Context") or kind not in ("update", "with"):
@@ -36,31 +37,39 @@ class Changes(Plugin):
 
 
 def _signature(call: MethodSigContext, name: str) -> CallableType:
-    given = call.default_signature
-    changed = model = _attribute(get_proper_type(call.type), "model")
+    """Return the method's signature with an optional keyword for each field that it can replace.
+
+    `name` is the attribute of the model or the record that it changes, or "" for the model itself.
+    """
+    declared = call.default_signature
+    changed = model = _attribute_type(get_proper_type(call.type), "model")
     if name:
-        changed = _attribute(model, name) or _attribute(_attribute(model, "record"), name)
-    made = changed.type.get_method("__init__") if isinstance(changed, Instance) else None
-    if given.arg_names != ["changes"] or not isinstance(made, FuncDef):
-        return given
+        changed = _attribute_type(model, name) or _attribute_type(
+            _attribute_type(model, "record"), name
+        )
+    constructor = changed.type.get_method("__init__") if isinstance(changed, Instance) else None
+    if declared.arg_names != ["changes"] or not isinstance(constructor, FuncDef):
+        return declared
     assert isinstance(changed, Instance)
-    assert isinstance(made.type, CallableType)
-    fields = expand_type_by_instance(made.type, changed)
-    return given.copy_modified(
+    assert isinstance(constructor.type, CallableType)
+    fields = expand_type_by_instance(constructor.type, changed)
+    return declared.copy_modified(
         arg_names=fields.arg_names[1:],
         arg_types=fields.arg_types[1:],
         arg_kinds=[ARG_NAMED_OPT] * (len(fields.arg_names) - 1),
     )
 
 
-def _attribute(owner: Type | None, name: str) -> Type | None:
-    """The type of an attribute; None where there is no such class or attribute."""
+def _attribute_type(owner: Type | None, name: str) -> Type | None:
+    """Return the type of `owner`'s attribute `name`, or None.  For a union, use its first class."""
     if not isinstance(owner, Instance):
         return None
     symbol = owner.type.get(name)
     if symbol is None or not isinstance(symbol.node, Var) or symbol.node.type is None:
         return None
-    home = map_instance_to_supertype(owner, symbol.node.info)
-    found = get_proper_type(expand_type_by_instance(symbol.node.type, home))
-    kinds = found.items if isinstance(found, UnionType) else [found]
-    return next((one for one in map(get_proper_type, kinds) if isinstance(one, Instance)), None)
+    defining_class = map_instance_to_supertype(owner, symbol.node.info)
+    expanded = get_proper_type(expand_type_by_instance(symbol.node.type, defining_class))
+    alternatives = expanded.items if isinstance(expanded, UnionType) else [expanded]
+    return next(
+        (item for item in map(get_proper_type, alternatives) if isinstance(item, Instance)), None
+    )

@@ -1,11 +1,10 @@
-"""The Python that executables bring along, for machines that have none that fits.
+"""Bundles a Python into the executables, for machines that have no matching one.
 
-It is the one that builds them: its interpreter, the standard library, the libraries that both need,
-and the system's dynamic loader, which starts it.  So it asks nothing of its host but Linux on the
-same processor, whatever libc that has.  executable_start.py and the shell lines before the archive
-(build_bin.py) start it.
+The bundle is a copy of the Python that runs the build: its interpreter, the standard library, the
+shared libraries that both need, and the dynamic loader.  So the host needs only Linux on the same
+processor, with any libc.  The shell script at the start of the executable unpacks and runs it.
 
-The same content gives the same bytes, as for all that is in an executable.
+The output is reproducible, like the rest of an executable.
 """
 
 import hashlib
@@ -35,23 +34,24 @@ from steps import CACHE, Refused
 INTERPRETER = Path(sys.executable).resolve()
 STANDARD_LIBRARY = Path(sysconfig.get_path("stdlib"))
 EXTENSIONS = Path(sysconfig.get_config_var("DESTSHARED") or STANDARD_LIBRARY / "lib-dynload")
-"""Where its compiled modules are, but for those within the interpreter."""
+"""The folder of the standard library's extension modules that are not built into the
+interpreter."""
 NAME = f"python{sys.version_info.major}.{sys.version_info.minor}"
 SCRIPT = Path(unpacked_python.__file__)
 
-# What is asked for in case it is there, or for tests and tools alone.
-LEFT_OUT = re.compile(
+# Modules that are imported only optionally, or only by tests and tools.
+EXCLUDED_MODULES = re.compile(
     r"test|idlelib|tkinter|turtle|lib2to3|ensurepip|distutils|pydoc|doctest|pdb|_?curses|readline"
     r"|_codecs_|_multibytecodec"
     r"|encodings\.(big5|cp(?!437)|euc|gb|hp_|hz|iso2022|iso8859|johab|koi|kz|mac|palmos|ptcp|shift|tis)"
 )
 IMPORT = re.compile(
-    rb"^[ \t]*(?:lazy[ \t]+)?"  # as Python 3.15 has it
+    rb"^[ \t]*(?:lazy[ \t]+)?"  # lazy imports of Python 3.15
     rb"(?:import[ \t]+(.+)|from[ \t]+(\.*)(\S*)[ \t]+import[ \t]+(\([^)]*\)|.+))",
     re.MULTILINE,
 )
-ALWAYS = ("_strptime", "runpy", "encodings", "zlib")
-"""Imported by what is no Python source, or by SCRIPT."""
+ALWAYS_BUNDLED = ("_strptime", "runpy", "encodings", "zlib")
+"""Modules that a scan of the sources would miss, because C code or SCRIPT imports them."""
 PARTS_OF_GLIBC = (
     "libanl.so.1",
     "libdl.so.2",
@@ -64,7 +64,7 @@ PARTS_OF_GLIBC = (
 work only with the host's version of the C library."""
 
 
-START = """\
+LAUNCHER_TEMPLATE = """\
 #!/bin/sh
 # Behind these lines: a tar archive with a Python, and a zip with the modules that it runs.
 # The host's own Python does if it is a {python}; but members find the same one on every agent.
@@ -110,15 +110,17 @@ exec "$own/lib/{loader}" --library-path "$own/lib" "$own/bin/{python}" -X utf8 -
 """
 
 
-def before_the_zip(
+def executable_header(
     library: "Library", compiled: Iterable[Path], *, for_agents: bool, ignores_sighup: bool
 ) -> bytes:
-    """The beginning of an executable that needs this much of the standard library, and has modules
-    of others that are `compiled`."""
+    """Return the part of an executable before its zip: the shell script and the Python's tar.
+
+    `compiled` has the third-party extension modules, whose shared libraries are bundled too.
+    """
     loader = loader_of(INTERPRETER)
-    files = files_of(loader, library, compiled)
-    archive = packed(files)
-    start = START.format(
+    files = python_files(loader, library, compiled)
+    archive = tar_archive(files)
+    launcher = LAUNCHER_TEMPLATE.format(
         python=NAME,
         trap="trap '' HUP\n" if ignores_sighup else "",
         for_agents="true" if for_agents else "false",
@@ -128,26 +130,26 @@ def before_the_zip(
         script=SCRIPT.name,
         checksum=zlib.crc32(b"".join(files.values())),
     )
-    return start.encode() + archive
+    return launcher.encode() + archive
 
 
-def files_of(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict[str, bytes]:
-    """The content of each file of the Python, in the order in which SCRIPT reads them."""
-    libraries = needed_by(loader, [INTERPRETER, *library.compiled, *compiled])
+def python_files(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict[str, bytes]:
+    """Return the content of each file of the Python, in the order in which SCRIPT reads them."""
+    libraries = required_libraries(loader, [INTERPRETER, *library.compiled, *compiled])
     libraries |= parts_of_glibc(loader)
     folder = f"{sys.platlibdir}/{NAME}"
     files = {
-        OWN_PYTHON: wrapper(loader.name).encode(),
+        OWN_PYTHON: wrapper_script(loader.name).encode(),
         SCRIPT.name: SCRIPT.read_bytes(),
-        f"bin/{NAME}": trimmed(INTERPRETER.read_bytes()),
-        f"lib/{loader.name}": trimmed(loader.read_bytes()),
+        f"bin/{NAME}": stripped(INTERPRETER.read_bytes()),
+        f"lib/{loader.name}": stripped(loader.read_bytes()),
         f"{sys.platlibdir}/{NAME.replace('.', '')}.zip": library.byte_code(),
-        # By this one the interpreter knows where its library is.
+        # The interpreter locates its standard library by looking for os.py.
         f"{folder}/os.py": library.sources["os.py"],
     }
-    files |= {f"lib/{name}": trimmed(path.read_bytes()) for name, path in libraries.items()}
+    files |= {f"lib/{name}": stripped(path.read_bytes()) for name, path in libraries.items()}
     for path in library.compiled:
-        files[f"{folder}/lib-dynload/{path.name}"] = trimmed(path.read_bytes())
+        files[f"{folder}/lib-dynload/{path.name}"] = stripped(path.read_bytes())
     for name, path in licences_of([INTERPRETER, loader, *libraries.values()]).items():
         files[f"licences/{name}"] = path.read_bytes()
     names = sorted([*files, unpacked_python.NAMES])
@@ -155,28 +157,34 @@ def files_of(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict
     return {name: files[name] for name in names}
 
 
-def packed(files: Mapping[str, bytes]) -> bytes:
-    """A tar archive, not compressed: it is unpacked while a member waits for it."""
+def tar_archive(files: Mapping[str, bytes]) -> bytes:
+    """Return a tar archive of `files`.  It is uncompressed, because unpacking delays a member."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as archive:
         for name, content in files.items():
-            member = tarfile.TarInfo(name)  # the year 1970, root's
-            member.size, member.mode = len(content), 0o755
+            member = tarfile.TarInfo(name)  # dated 1970 and owned by root
+            member.size = len(content)
+            member.mode = 0o755
             archive.addfile(member, io.BytesIO(content))
     return out.getvalue()
 
 
 def system_files(compiled: Iterable[Path]) -> list[Path]:
-    """The interpreter, loader, C libraries and licences that go with these compiled modules."""
+    """Return the interpreter, loader, C libraries and licences that go with these extensions."""
     loader = loader_of(INTERPRETER)
-    found = {path for file in (INTERPRETER, *compiled) for _, path in linked_to(loader, file)}
-    programs = [INTERPRETER, loader, *filter(None, found), *parts_of_glibc(loader).values()]
+    libraries = {
+        path for file in (INTERPRETER, *compiled) for _, path in linked_libraries(loader, file)
+    }
+    programs = [INTERPRETER, loader, *filter(None, libraries), *parts_of_glibc(loader).values()]
     return [*programs, *licences_of(programs).values()]
 
 
-def wrapper(loader: str) -> str:
-    """What `sys.executable` is.  The loader's option takes the place of LD_LIBRARY_PATH, by which
-    Apache Mesos finds its libraries."""
+def wrapper_script(loader: str) -> str:
+    """Return the shell script that serves as `sys.executable` of the bundled Python.
+
+    The loader's --library-path overrides LD_LIBRARY_PATH, so the script appends that variable.
+    Apache Mesos finds its libraries through it.
+    """
     return f"""\
 #!/bin/sh
 here=${{0%/*}}
@@ -190,23 +198,25 @@ exec "$here/lib/{loader}" --library-path "$libraries" "$here/bin/{NAME}" "$@"
 
 @dataclass(frozen=True)
 class Library:
-    """As much of it as a program may import."""
+    """The part of the standard library that a program may import."""
 
     sources: Mapping[str, bytes]
-    """By their names below its folder."""
+    """The source files, by their paths relative to the standard library's folder."""
     compiled: tuple[Path, ...]
 
     @classmethod
-    def needed_by(cls, content: Mapping[str, bytes], more: Iterable[str]) -> Self:
-        """By the modules that are in `content`, and with those named as `more`."""
+    def needed_by(cls, content: Mapping[str, bytes], extra_modules: Iterable[str]) -> Self:
+        """Collect the standard modules in `extra_modules`, and all that they or `content`
+        import."""
         sources: dict[str, bytes] = {}
-        waiting, seen = {*more, *ALWAYS}, set[str]()
+        pending = {*extra_modules, *ALWAYS_BUNDLED}
+        seen = set[str]()
         for name, source in content.items():
             if name.endswith(".py"):
-                waiting |= set(named_in(source, ""))
-        while waiting:
-            module = waiting.pop()
-            if module in seen or LEFT_OUT.match(module):
+                pending |= set(named_in(source, ""))
+        while pending:
+            module = pending.pop()
+            if module in seen or EXCLUDED_MODULES.match(module):
                 continue
             seen.add(module)
             base = STANDARD_LIBRARY.joinpath(*module.split("."))
@@ -216,36 +226,38 @@ class Library:
                     sources[path.relative_to(STANDARD_LIBRARY).as_posix()] = source
                     is_package = path.name == "__init__.py"
                     package = module if is_package else module.rpartition(".")[0]
-                    waiting |= {module.rpartition(".")[0], *named_in(source, package)} - {""}
+                    pending |= {module.rpartition(".")[0], *named_in(source, package)} - {""}
                     if module == "encodings":
-                        waiting |= {f"encodings.{one.stem}" for one in base.glob("*.py")}
+                        pending |= {f"encodings.{file.stem}" for file in base.glob("*.py")}
                     break
-        compiled = (one for one in EXTENSIONS.glob("*.*.so") if one.name.partition(".")[0] in seen)
+        compiled = (
+            file for file in EXTENSIONS.glob("*.*.so") if file.name.partition(".")[0] in seen
+        )
         return cls(sources=dict(sorted(sources.items())), compiled=tuple(sorted(compiled)))
 
     def byte_code(self) -> bytes:
-        """A zip of it.  To compile so much takes seconds, so it is kept."""
-        state = hashlib.sha256(sys.version.encode() + Path(byte_code.__file__).read_bytes())
+        """Return a zip of the compiled sources.  It is cached, because compiling takes seconds."""
+        digest = hashlib.sha256(sys.version.encode() + Path(byte_code.__file__).read_bytes())
         for name, source in self.sources.items():
-            state.update(name.encode() + hashlib.sha256(source).digest())
-        kept = CACHE / "python" / f"{state.hexdigest()[:32]}.zip"
-        if not kept.exists():
-            kept.parent.mkdir(parents=True, exist_ok=True)
-            partial = kept.with_suffix(f".{os.getpid()}")
+            digest.update(name.encode() + hashlib.sha256(source).digest())
+        cached = CACHE / "python" / f"{digest.hexdigest()[:32]}.zip"
+        if not cached.exists():
+            cached.parent.mkdir(parents=True, exist_ok=True)
+            partial = cached.with_suffix(f".{os.getpid()}")
             with zipfile.ZipFile(partial, "w") as archive:
                 for name, source in self.sources.items():
                     member = zipfile.ZipInfo(f"{name}c")  # the year 1980
-                    # These are imported before a module that unpacks can be.
+                    # The encodings are imported before zlib can be, so they are not compressed.
                     stored = name.startswith("encodings/")
                     member.compress_type = zipfile.ZIP_STORED if stored else zipfile.ZIP_DEFLATED
-                    code = byte_code.beside_source(name, source, byte_code.WITHOUT_DOCSTRINGS)
+                    code = byte_code.pyc_content(name, source, byte_code.WITHOUT_DOCSTRINGS)
                     archive.writestr(member, code)
-            partial.replace(kept)
-        return kept.read_bytes()
+            partial.replace(cached)
+        return cached.read_bytes()
 
 
 def named_in(source: bytes, package: str) -> Iterator[str]:
-    """All that a module in `package` may import, and more: what only looks like it does no harm.
+    """Yield every name that a module in `package` may import, and some harmless false matches.
 
     `from a import b` counts as a and as a.b.
     """
@@ -262,29 +274,32 @@ def named_in(source: bytes, package: str) -> Iterator[str]:
 PT_INTERP = 3
 
 
-def segments(image: bytes) -> Iterator[tuple[int, int, int]]:
-    """(type, offset, size in the file) of each part that is loaded."""
+def elf_segments(image: bytes) -> Iterator[tuple[int, int, int]]:
+    """Yield the type, offset and file size of each segment of an ELF file."""
     (first,) = struct.unpack_from("<Q", image, 0x20)
     size, count = struct.unpack_from("<HH", image, 0x36)
-    for place in range(first, first + size * count, size):
-        kind, _, offset, _, _, length = struct.unpack_from("<IIQQQQ", image, place)
+    for header in range(first, first + size * count, size):
+        kind, _, offset, _, _, length = struct.unpack_from("<IIQQQQ", image, header)
         yield kind, offset, length
 
 
 def loader_of(program: Path) -> Path:
-    """The system's dynamic loader, as the program asks for it."""
+    """Return the path of the dynamic loader that `program` requests."""
     image = program.read_bytes()
-    for kind, offset, length in segments(image):
+    for kind, offset, length in elf_segments(image):
         if kind == PT_INTERP:
             return Path(image[offset : offset + length - 1].decode())
     raise Refused(f"{program} is linked statically: build with another Python")
 
 
-def needed_by(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
-    """The libraries that the loader finds for them, by the names that they are asked for."""
+def required_libraries(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
+    """Return the shared libraries that `files` need, by soname.
+
+    Raises Refused if one is missing.
+    """
     libraries = {}
     for file in files:
-        for name, path in linked_to(loader, file):
+        for name, path in linked_libraries(loader, file):
             if path is None:
                 raise Refused(f"{file} needs {name}, which is not on this machine")
             libraries[name] = path
@@ -292,26 +307,26 @@ def needed_by(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
 
 
 def parts_of_glibc(loader: Path) -> dict[str, Path]:
-    """Those of PARTS_OF_GLIBC that the interpreter's C library has, by name."""
-    libc = dict(linked_to(loader, INTERPRETER)).get("libc.so.6")
+    """Return the libraries of PARTS_OF_GLIBC that exist next to the interpreter's libc, by name."""
+    libc = dict(linked_libraries(loader, INTERPRETER)).get("libc.so.6")
     paths = [libc.with_name(name) for name in PARTS_OF_GLIBC] if libc else []
     return {path.name: path for path in paths if path.exists()}
 
 
-def linked_to(loader: Path, file: Path) -> Iterator[tuple[str, Path | None]]:
-    """The name and path of each library that `file` needs.  The path is None if it is missing."""
-    for line in said(str(loader), "--list", str(file)):
+def linked_libraries(loader: Path, file: Path) -> Iterator[tuple[str, Path | None]]:
+    """Yield the name and path of each library that `file` needs.  A missing one has no path."""
+    for line in output_lines(str(loader), "--list", str(file)):
         name, arrow, path = (*line.split()[:3], "", "")[:3]
         if arrow == "=>" and name != loader.name:
             yield name, None if path == "not" else Path(path)  # "not found"
 
 
-def trimmed(image: bytes) -> bytes:
-    """Without what only debuggers read: it lies behind all that is loaded."""
-    end = max(offset + length for _, offset, length in segments(image))
+def stripped(image: bytes) -> bytes:
+    """Return an ELF file without the debugging data that follows its last segment."""
+    end = max(offset + length for _, offset, length in elf_segments(image))
     kept = bytearray(image[:end])
-    struct.pack_into("<Q", kept, 0x28, 0)  # there are no sections,
-    struct.pack_into("<HHH", kept, 0x3A, 0, 0, 0)  # none at all
+    struct.pack_into("<Q", kept, 0x28, 0)  # e_shoff: there is no section table
+    struct.pack_into("<HHH", kept, 0x3A, 0, 0, 0)  # e_shentsize, e_shnum, e_shstrndx
     return bytes(kept)
 
 
@@ -319,22 +334,22 @@ def trimmed(image: bytes) -> bytes:
 
 
 def licences_of(files: Iterable[Path]) -> dict[str, Path]:
-    """Those of the packages that the files came with, as far as the system knows."""
-    found: list[tuple[str, Path]] = []
-    if (own := STANDARD_LIBRARY / "LICENSE.txt").exists():
-        found.append(("python", own))
+    """Return Python's licence, and those of the dpkg or rpm packages that own `files`, by name."""
+    licences: list[tuple[str, Path]] = []
+    if (python_licence := STANDARD_LIBRARY / "LICENSE.txt").exists():
+        licences.append(("python", python_licence))
     names = {str(file.resolve()) for file in files}
     if shutil.which("dpkg-query"):
         # Where /lib is a link to /usr/lib, a package may name either.
         names |= {name.removeprefix("/usr") for name in names}
-        for line in said("dpkg-query", "--search", *sorted(names)):
+        for line in output_lines("dpkg-query", "--search", *sorted(names)):
             package = re.split("[:,]", line)[0]
-            found.append((package, Path("/usr/share/doc", package, "copyright")))
+            licences.append((package, Path("/usr/share/doc", package, "copyright")))
     elif shutil.which("rpm"):
-        for line in said("rpm", "--query", "--licensefiles", "--file", *sorted(names)):
-            found.append((f"{Path(line).parent.name}-{Path(line).name}", Path(line)))
-    return {name: path for name, path in found if path.is_file()}
+        for line in output_lines("rpm", "--query", "--licensefiles", "--file", *sorted(names)):
+            licences.append((f"{Path(line).parent.name}-{Path(line).name}", Path(line)))
+    return {name: path for name, path in licences if path.is_file()}
 
 
-def said(*command: str) -> list[str]:
+def output_lines(*command: str) -> list[str]:
     return subprocess.run(command, capture_output=True, text=True).stdout.splitlines()

@@ -1,4 +1,4 @@
-"""What the scripts in this folder share: how a step is run, refused, and kept to one at a time.
+"""Helpers for the scripts in this folder: running commands, locking, and reporting progress.
 
 They run on a bare python3 (>= 3.11), so nothing here or in them imports more than the standard
 library.  This folder must never get an ``__init__.py``: it would hide PyPI's ``packaging``.
@@ -18,31 +18,32 @@ ROOT = Path(__file__).resolve().parent.parent
 CACHE = ROOT / ".cache"
 OLDEST_PYTHON = (3, 11)
 INTERRUPTED = 130
-"""The exit status after Ctrl-C, as a shell has it."""
+"""The exit status that shells use for SIGINT."""
 
 
 class Refused(Exception):
-    """Cannot go on; the message is one line saying why and what to do."""
+    """A build step cannot continue.  The message is one line that says why, and what to do."""
 
 
 @contextlib.contextmanager
-def one_at_a_time(name: str) -> Iterator[None]:
-    """While this is held, whoever asks for the same name waits; it ends with the process."""
+def exclusive_lock(name: str) -> Iterator[None]:
+    """Hold the lock `name` against other processes.  It is also released if this process dies."""
     CACHE.mkdir(exist_ok=True)
     with (CACHE / f"{name}.lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
 
 
-def print_fetched(name: str, fetched: Callable[[], Path]) -> int:
-    """All that a script does which fetches one thing: print its folder; the exit status."""
+def print_fetched(name: str, fetch: Callable[[], Path]) -> int:
+    """Call `fetch` under the lock `name`, print the folder it returns, and return the exit
+    status."""
     try:
         if sys.version_info < OLDEST_PYTHON:
             raise Refused(f"needs Python 3.11 or newer, {sys.executable} is older")
-        with one_at_a_time(name):
-            print(fetched())
+        with exclusive_lock(name):
+            print(fetch())
     except Refused as refused:
-        say(f"{name}: {refused}")
+        print_stderr(f"{name}: {refused}")
         return 1
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -50,61 +51,65 @@ def print_fetched(name: str, fetched: Callable[[], Path]) -> int:
 
 
 def run(command: Sequence[str], env: dict[str, str] | None = None, cwd: Path = ROOT) -> None:
-    """Run a command whose output the user sees; its failure is ours."""
-    # Standard output carries this script's own answer (a path, say) and nothing else.
+    """Run a command, and show its output on stderr.  Raises Refused if it fails."""
+    # Stdout is reserved for the script's own result, such as a path.
     status = subprocess.run(command, env=env, cwd=cwd, stdout=sys.stderr.fileno()).returncode
     if status != 0:
         raise Refused(f"`{' '.join(command)}` ended with status {status}")
 
 
 @contextlib.contextmanager
-def progress(at: Callable[[], str]) -> Iterator[None]:
-    """While this lasts, say what `at` says: on a terminal in one line that changes, elsewhere now
-    and then.  Jobs of a parallel make print whole lines, or they would overwrite each other."""
+def progress(status_text: Callable[[], str]) -> Iterator[None]:
+    """Print `status_text()` and the elapsed time periodically while the block runs.
+
+    On a terminal, one line is updated in place.  Jobs of a parallel make print whole lines, or they
+    would overwrite each other.
+    """
     parallel = any(flag.startswith("-j") for flag in os.environ.get("MAKEFLAGS", "").split())
     terminal = sys.stderr.isatty() and not parallel
-    over, began = threading.Event(), time.monotonic()
+    finished = threading.Event()
+    started_at = time.monotonic()
 
-    def tell() -> None:
-        while not over.wait(1.0 if terminal else 10.0):
-            text = f"{at()}, {time.monotonic() - began:.0f} s"
+    def report() -> None:
+        while not finished.wait(1.0 if terminal else 10.0):
+            text = f"{status_text()}, {time.monotonic() - started_at:.0f} s"
             if terminal:
                 print(f"\r\033[K{text}", end="", file=sys.stderr, flush=True)
             else:
-                say(text)
+                print_stderr(text)
         if terminal:
             print("\r\033[K", end="", file=sys.stderr, flush=True)
 
-    teller = threading.Thread(target=tell, daemon=True)
-    teller.start()
+    reporter = threading.Thread(target=report, daemon=True)
+    reporter.start()
     try:
         yield
     finally:
-        over.set()
-        teller.join()
+        finished.set()
+        reporter.join()
 
 
-def fetching(name: str, folder: Path) -> contextlib.AbstractContextManager[None]:
-    """`progress` of what comes into `folder`."""
-    most = 0
+def download_progress(name: str, folder: Path) -> contextlib.AbstractContextManager[None]:
+    """Return a context manager that shows the size of `folder` as the progress of a download."""
+    peak_megabytes = 0
 
-    def at() -> str:
-        nonlocal most
+    def status_text() -> str:
+        nonlocal peak_megabytes
         size = 0
         for path in folder.rglob("*"):
             with contextlib.suppress(OSError):  # gone already
                 size += path.lstat().st_size
-        most = max(most, size // 1_000_000)
-        return f"{name}: {most} MB"
+        peak_megabytes = max(peak_megabytes, size // 1_000_000)
+        return f"{name}: {peak_megabytes} MB"
 
-    return progress(at)
+    return progress(status_text)
 
 
-def say(text: str) -> None:
-    """Tell the user what is going on."""
+def print_stderr(text: str) -> None:
+    """Print a message for the user, and flush it."""
     print(text, file=sys.stderr, flush=True)
 
 
-def as_root() -> list[str]:
-    """What a command must start with to run as root."""
+def sudo_prefix() -> list[str]:
+    """Return the prefix that makes a command run as root."""
     return [] if os.geteuid() == 0 else ["sudo"]

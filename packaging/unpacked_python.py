@@ -29,7 +29,7 @@ def main(target: str = "") -> None:
 
 
 def checksum(folder: str, names: list[str]) -> int:
-    """CRC-32 of the files' contents, one after the other."""
+    """Return the CRC-32 of the files' concatenated contents."""
     value = 0
     for name in names:
         with open(f"{folder}/{name}", "rb", buffering=0) as file:
@@ -39,8 +39,11 @@ def checksum(folder: str, names: list[str]) -> int:
 
 
 def install(source: str, names: list[str], target: str, *, durably: bool) -> None:
-    """Replaces one file at a time, because other programs may be running from `target`, or
-    installing there too."""
+    """Move the files that are missing or damaged in `target` there from `source`.
+
+    Files are replaced one at a time, because other programs may be running from `target`, or
+    installing there too.  With `durably`, files and folders are synced to disk.
+    """
     folders = {target, os.path.dirname(target)}
     for name in names:
         folder = os.path.dirname(f"{target}/{name}")
@@ -66,7 +69,7 @@ def sync(path: str) -> None:
         finally:
             os.close(descriptor)
     except OSError:
-        pass  # Some file systems cannot.  The next start checks the files anyway.
+        pass  # Some file systems cannot sync.  The next start checks the files anyway.
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ a rebase gives many commits the same time.
 import runpy
 import subprocess
 
-from steps import ROOT, say
+from steps import ROOT, print_stderr
 
 GENERATED = ROOT / "etcdmesos" / "_version.py"
 ARCHIVED_COMMIT = "$Format:%ct.g%h$"
@@ -32,7 +32,9 @@ def write_version() -> str:
         for byte_code in GENERATED.parent.glob("__pycache__/_version.*"):
             byte_code.unlink(missing_ok=True)
         if "+" in version:
-            say(f"version: {version}; for a release number, build in a full clone, with git")
+            print_stderr(
+                f"version: {version}; for a release number, build in a full clone, with git"
+            )
     return version
 
 

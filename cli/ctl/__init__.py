@@ -1,7 +1,8 @@
 """etcd-mesos-ctl: shows the state of a cluster, and passes the operator's requests to its
 scheduler.
 
-Commands parse their flags, call `etcdmesos.client`, and print.  A new one is a new row in TASKS.
+Commands parse their flags, call `etcdmesos.client`, and print.  To add one, add it to a group in
+COMMAND_GROUPS.
 
 Imports take most of the time of a command.  So this module imports only what it needs to parse the
 arguments, and each command imports the rest.
@@ -29,7 +30,7 @@ from .definition import Command
 PROGRAM = "etcd-mesos-ctl"
 FORMS = ("table", "json", "yaml")
 WIDTH = 78
-"""Columns of what -help prints."""
+"""The width of the -help text, in columns."""
 TOKEN_VARIABLE = f"{f.ENVIRONMENT_PREFIX}TOKEN"
 
 INTERRUPTED = 130
@@ -39,8 +40,8 @@ Exit status: 0 success; 1 failed, rejected, cancelled or no response;
 2 invalid usage; 130 interrupted."""
 
 
-def _where(text: str) -> str:
-    """Addresses of schedulers, or a place in ZooKeeper.  Raises ValueError."""
+def _admin_address(text: str) -> str:
+    """Parse -admin: the addresses of schedulers, or a ZooKeeper URL.  Raises ValueError."""
     from etcdmesos.client.connection import admin_address
 
     return admin_address(text)
@@ -55,7 +56,8 @@ def _start_time(text: str) -> float:
 FLAGS = (
     evolve(f.CONFIG, help="YAML file with the cluster's addresses and credentials, such as the "
            "scheduler's own -config; flags and variables override it"),
-    f.Flag("admin", _where, "127.0.0.1:23400", "host:port of any scheduler's admin interface; "
+    f.Flag("admin", _admin_address, "127.0.0.1:23400",
+           "host:port of any scheduler's admin interface; "
            "the active scheduler is found from there.  List several, separated by commas, in case "
            "one is down.  To find all schedulers, use their -zk-framework-persist URL: "
            "zk://host:port,host:port/path"),
@@ -321,7 +323,7 @@ COMMANDS = tuple(command for commands in TASKS.values() for command in commands)
 
 
 def main() -> None:
-    """The console script, which exits with one of EXIT_STATUSES."""
+    """Run the console script, and exit with one of EXIT_STATUSES."""
     try:
         run(sys.argv[1:], os.environ)
     except EtcdMesosError as error:
@@ -337,25 +339,35 @@ def main() -> None:
 
 
 def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Do what the arguments say.  Raises EtcdMesosError."""
+    """Parse the arguments and run the command that they name.  Raises EtcdMesosError."""
     asks_for_help = arguments[:1] == ["help"]
     if asks_for_help:
         arguments = [*arguments[1:], "-help"]
-    named = next((i for i, word in enumerate(arguments) if word in _BY_NAME), None)
-    if named is None and not (asks_for_help and len(arguments) > 1):
-        for asked in ("help", "version"):
-            if any(word.lstrip("-") in (asked, asked[0]) for word in arguments):
-                f.parse(PROGRAM, _described(), FLAGS, [f"-{asked}"], environment, ("command",))
-    if named is None:
-        raise BadUsage(f"{_unknown(arguments)} (-help lists them)")
-    command = _BY_NAME[arguments[named]]
-    rest = [*arguments[:named], *arguments[named + 1 :]]
-    flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_OF_EVERY_COMMAND)
+    command_index = next(
+        (i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME), None
+    )
+    if command_index is None and not (asks_for_help and len(arguments) > 1):
+        for flag_name in ("help", "version"):
+            if any(argument.lstrip("-") in (flag_name, flag_name[0]) for argument in arguments):
+                # This prints the help or the version, and exits.
+                f.parse(
+                    PROGRAM,
+                    _program_description(),
+                    FLAGS,
+                    [f"-{flag_name}"],
+                    environment,
+                    ("command",),
+                )
+    if command_index is None:
+        raise BadUsage(f"{_unknown_command_message(arguments)} (-help lists them)")
+    command = _COMMANDS_BY_NAME[arguments[command_index]]
+    command_arguments = [*arguments[:command_index], *arguments[command_index + 1 :]]
+    flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_COMMON_FLAGS)
     values = f.parse(
         f"{PROGRAM} {command.name}",
         textwrap.fill(command.help, WIDTH, break_on_hyphens=False),
         flags,
-        rest,
+        command_arguments,
         environment,
         command.words,
         example=command.example,
@@ -373,7 +385,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         for key, value in local_defaults(values["admin"]).items():
             if key.replace("_", "-") not in values.settings:
                 values[key] = value
-    if command.module != _CHECK:  # which has these warnings in its report
+    if command.module != _CHECK:  # `check` includes these warnings in its report
         for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
             complain(f"warning: {warning}")
     output = Output(values["output"], environment)
@@ -389,21 +401,27 @@ def _read_file(
     return file_settings.read(command, environment, path, overrides)
 
 
-def _unknown(arguments: Sequence[str]) -> str:
-    """What is wrong with the command that was given."""
-    word = next((word for word in arguments if not word.startswith("-")), "")
-    if not word:
+def _unknown_command_message(arguments: Sequence[str]) -> str:
+    """Return the error message for a missing or misspelled command."""
+    argument = next((argument for argument in arguments if not argument.startswith("-")), "")
+    if not argument:
         return "a command is missing"
-    near = difflib.get_close_matches(word, _BY_NAME, n=1)
-    return f"there is no command {word!r}{f'; did you mean {near[0]}?' if near else ''}"
+    close_matches = difflib.get_close_matches(argument, _COMMANDS_BY_NAME, n=1)
+    hint = f"; did you mean {close_matches[0]}?" if close_matches else ""
+    return f"there is no command {argument!r}{hint}"
 
 
-_BY_NAME = {command.name: command for command in COMMANDS}
-_OF_EVERY_COMMAND = f.group("Flags of every command", *FLAGS)
+_COMMANDS_BY_NAME = {command.name: command for command in COMMANDS}
+_COMMON_FLAGS = f.group("Flags of every command", *FLAGS)
 
 
-def _described() -> str:
+def _program_description() -> str:
+    """Return the text of -help that lists the commands and the exit statuses."""
     lines = ["Controls an etcd cluster on Mesos.  For details, run: help COMMAND"]
-    for task, commands in TASKS.items():
-        lines += ["", f"{task}:", *(f"  {one.usage:<22}{one.summary}" for one in commands)]
+    for heading, commands in TASKS.items():
+        lines += [
+            "",
+            f"{heading}:",
+            *(f"  {command.usage:<22}{command.summary}" for command in commands),
+        ]
     return "\n".join([*lines, "", EXIT_STATUSES])

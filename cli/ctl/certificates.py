@@ -1,5 +1,7 @@
-"""etcd-mesos-ctl ca and client-cert: make an authority for clusters with TLS, and certificates for
-applications.  They need the authority's files, but no scheduler."""
+"""etcd-mesos-ctl ca and client-cert: create a CA, and certificates for applications.
+
+These commands need the CA's files, but no scheduler.
+"""
 
 from __future__ import annotations
 
@@ -57,8 +59,8 @@ CLIENT_FLAGS = (
 INIT = "init"
 
 
-def _valid_for(values: Values) -> float:
-    """Seconds.  Raises BadUsage unless there are some, as 0 means for ever in other flags."""
+def _validity_seconds(values: Values) -> float:
+    """Return -valid-for.  Raises BadUsage unless it is positive: 0 does not mean "forever" here."""
     seconds: float = values["valid_for"]
     if seconds <= 0:
         raise BadUsage("-valid-for must be more than 0")
@@ -66,74 +68,79 @@ def _valid_for(values: Values) -> float:
 
 
 def ca(_client: Client, values: Values, output: Output) -> None:
-    """Make a certificate authority."""
+    """Create a certificate authority, and write its certificate and key."""
     if values["action"] != INIT:
         raise BadUsage(f"ca {values['action']}: must be {INIT}")
-    from etcdmesos.adapters.certificates.authority import new_authority  # takes a while
+    from etcdmesos.adapters.certificates.authority import new_authority  # slow to import
 
-    certificate, key = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
-    for path in (certificate, key):
+    cert_path, key_path = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
+    for path in (cert_path, key_path):
         if path.exists():
             raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
     now = _now()
-    if (until := now + _valid_for(values)) >= YEAR_10000:
+    if (expires_at := now + _validity_seconds(values)) >= YEAR_10000:
         raise BadUsage("-valid-for must end before the year 10000")
-    made = new_authority(now - CLOCK_SKEW_SECONDS, until)
-    _write_both(certificate, key, made)
-    told = {"ca_cert_file": str(certificate), "ca_key_file": str(key)}
+    issued = new_authority(now - CLOCK_SKEW_SECONDS, expires_at)
+    _write_key_and_certificate(cert_path, key_path, issued)
+    document = {"ca_cert_file": str(cert_path), "ca_key_file": str(key_path)}
     lines = [
-        Line(f"created {certificate} and {key}"),
+        Line(f"created {cert_path} and {key_path}"),
         Line("Copy both files to every scheduler's host, and start the schedulers with"),
-        Line(f"  -ca-cert-file={certificate} -ca-key-file={key}", whole=True),
+        Line(f"  -ca-cert-file={cert_path} -ca-key-file={key_path}", whole=True),
         Line(
             "Keep the key secret: anyone who has it can issue certificates for members and users."
         ),
     ]
-    output.show(told, lines)
+    output.show(document, lines)
 
 
 def client_cert(_client: Client, values: Values, output: Output) -> None:
-    """Make a key and a certificate with which an application can connect to etcd."""
-    from etcdmesos.adapters.certificates.authority import Authority  # takes a while
+    """Create a key and a certificate with which an application can connect to etcd."""
+    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
 
     name = values["name"]
     now = _now()
-    contents = client_contents(name, now, _valid_for(values), as_user=values["as_user"])
+    contents = client_contents(name, now, _validity_seconds(values), as_user=values["as_user"])
     if values["serves"]:
         contents = with_server_hosts(contents, map(str.strip, values["serves"].split(",")))
-    signing = Authority.read(values["ca_cert_file"], values["ca_key_file"])
-    if signing.until <= now:
-        raise EtcdMesosError(f"{values['ca_cert_file']} expired on {_day(signing.until)}")
+    issuer = Authority.read(values["ca_cert_file"], values["ca_key_file"])
+    if issuer.until <= now:
+        raise EtcdMesosError(f"{values['ca_cert_file']} expired on {_iso_date(issuer.until)}")
     folder = Path(values["into"])
-    certificate, key = folder / f"{name}.crt", folder / f"{name}.key"
-    issued = signing.issue(contents)
-    _write_both(certificate, key, issued)
-    until = _day(min(contents.until, signing.until))
-    told = {"cert_file": str(certificate), "key_file": str(key), "until": until}
-    flags = f"--cacert={values['ca_cert_file']} --cert={certificate} --key={key}"
-    output.show(told, [Line(f"valid until {until}; for etcdctl:"), Line(f"  {flags}", whole=True)])
+    cert_path, key_path = folder / f"{name}.crt", folder / f"{name}.key"
+    issued = issuer.issue(contents)
+    _write_key_and_certificate(cert_path, key_path, issued)
+    expiry_date = _iso_date(min(contents.until, issuer.until))
+    document = {"cert_file": str(cert_path), "key_file": str(key_path), "until": expiry_date}
+    flags = f"--cacert={values['ca_cert_file']} --cert={cert_path} --key={key_path}"
+    output.show(
+        document, [Line(f"valid until {expiry_date}; for etcdctl:"), Line(f"  {flags}", whole=True)]
+    )
 
 
 def _now() -> float:
     return datetime.now(UTC).timestamp()
 
 
-def _day(moment: float) -> str:
-    return iso(moment).partition("T")[0]
+def _iso_date(timestamp: float) -> str:
+    return iso(timestamp).partition("T")[0]
 
 
-def _write_both(certificate: Path, key: Path, issued: Issued) -> None:
-    """Both, or none: the next try would refuse to touch the one that is there.  Raises BadUsage."""
-    _write(key, issued.key, 0o600)
+def _write_key_and_certificate(certificate: Path, key: Path, issued: Issued) -> None:
+    """Write both files or neither, because a leftover file would block a retry.
+
+    Raises BadUsage.
+    """
+    _create_file(key, issued.key, 0o600)
     try:
-        _write(certificate, issued.certificate, 0o644)
+        _create_file(certificate, issued.certificate, 0o644)
     except BadUsage:
         key.unlink()
         raise
 
 
-def _write(path: Path, content: bytes, mode: int) -> None:
-    """A new file, with these permissions from the beginning.  Raises BadUsage."""
+def _create_file(path: Path, content: bytes, mode: int) -> None:
+    """Write a new file that has permissions `mode` from its creation.  Raises BadUsage."""
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     except FileExistsError:

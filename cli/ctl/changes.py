@@ -32,39 +32,42 @@ FLAGS = (
     *target.PLACE_FLAGS,
 )  # fmt: skip
 
-_ROW = "{:<26}{:<12}{:<8}{}"
+_ROW_FORMAT = "{:<26}{:<12}{:<8}{}"
 
 
 def changes(client: Client, values: Values, output: Output) -> None:
-    """List them, oldest first.  Raises EtcdMesosError."""
+    """Print the changes in the chosen period, oldest first.  Raises EtcdMesosError."""
     if values["limit"] < 0:
         raise BadUsage("-limit must not be negative")
     period = _period(client, values)
     history = open_history(
         client.connection, target.repository_config(RepositoryConfig, client, values), period
     )
-    count, last = 0, None
+    count = 0
+    last_change = None
     for item in history.changes(os.fsencode(values["prefix"])):
         if not isinstance(item, Change):
-            body, text = _of_a_gap(item) if isinstance(item, Gap) else _of_a_start(item)
+            body, text = _describe_gap(item) if isinstance(item, Gap) else _describe_log_start(item)
             output.follow(body, [Line(text, YELLOW)])
         elif 0 < values["limit"] <= count:
             output.note(f"stopped at -limit={values['limit']}: there are more changes")
             break
         else:
-            _print(item, output, with_value=values["values"], first=not count)
-            count, last = count + 1, item
+            _print_change(item, output, with_value=values["values"], first=not count)
+            count += 1
+            last_change = item
     else:
         end = history.excerpts[-1].end
         output.note(
             f"changes: {count}; the change log ends at revision {end.revision}, as of "
             f"{iso_ms(end.at)}"
         )
-    if last is not None:
-        output.note(_how_to_restore(history, last, values), whole=True)
+    if last_change is not None:
+        output.note(_restore_hint(history, last_change, values), whole=True)
 
 
 def _period(client: Client, values: Values) -> Period:
+    """Return the period between -since and -until.  Raises BadUsage if they are reversed."""
     reporter = client.connection.reporter
     since, until = (report_moment(reporter, values[flag]) for flag in ("since", "until"))
     if since and until and (0 < until.time < since.time or 0 < until.revision < since.revision):
@@ -72,29 +75,38 @@ def _period(client: Client, values: Values) -> Period:
     return Period(since=since, until=until)
 
 
-def _print(change: Change, output: Output, *, with_value: bool, first: bool) -> None:
-    revision, entry, kind = change.revision, change.entry, "delete" if change.deleted else "put"
-    at, text = iso_ms(revision.at), key_text(entry.key)
-    body = {"type": kind, "time": at, "revision": revision.number, **_bytes("key", entry.key)}
+def _print_change(change: Change, output: Output, *, with_value: bool, first: bool) -> None:
+    """Print one put or delete, preceded by the table's header if it is the `first`."""
+    revision, entry = change.revision, change.entry
+    kind = "delete" if change.deleted else "put"
+    timestamp = iso_ms(revision.at)
+    text = key_text(entry.key)
+    body = {
+        "type": kind,
+        "time": timestamp,
+        "revision": revision.number,
+        **_bytes_fields("key", entry.key),
+    }
     if entry.lease:
         body["lease"] = f"{entry.lease % 2**64:016x}"
     if with_value and kind == "put":
-        body |= _bytes("value", entry.value)
+        body |= _bytes_fields("value", entry.value)
         text += f" = {body['value']}"
-    head = [Line(_ROW.format("TIME", "REVISION", "TYPE", "KEY"), BOLD)] if first else []
-    row = Line(_ROW.format(at, f"{revision.number} ", kind, text), whole=True)
-    output.follow(body, [*head, row])
+    header = [Line(_ROW_FORMAT.format("TIME", "REVISION", "TYPE", "KEY"), BOLD)] if first else []
+    row = Line(_ROW_FORMAT.format(timestamp, f"{revision.number} ", kind, text), whole=True)
+    output.follow(body, [*header, row])
 
 
-def _bytes(name: str, content: bytes) -> dict[str, str]:
-    """`content` as text, and also in base64 if it is not UTF-8."""
+def _bytes_fields(name: str, content: bytes) -> dict[str, str]:
+    """Return the JSON fields for `content`: its text, and also base64 if it is not UTF-8."""
     text = key_text(content)
     if text.encode() == content:
         return {name: text}
     return {name: text, f"{name}_base64": base64.b64encode(content).decode()}
 
 
-def _of_a_gap(gap: Gap) -> tuple[dict[str, Any], str]:
+def _describe_gap(gap: Gap) -> tuple[dict[str, Any], str]:
+    """Return the JSON document and the message for revisions that the change log lacks."""
     body = {
         "type": "gap",
         "first_revision": gap.after.revision + 1,
@@ -108,7 +120,8 @@ def _of_a_gap(gap: Gap) -> tuple[dict[str, Any], str]:
     return body, text.format_map(body)
 
 
-def _of_a_start(start: Start) -> tuple[dict[str, Any], str]:
+def _describe_log_start(start: Start) -> tuple[dict[str, Any], str]:
+    """Return the JSON document and the message for the start of a cluster's change log."""
     at, revision = iso_ms(start.mark.at), start.mark.revision
     body = {"type": "start" if start.first else "new_cluster", "time": at, "revision": revision}
     if start.first:
@@ -119,11 +132,12 @@ def _of_a_start(start: Start) -> tuple[dict[str, Any], str]:
     )
 
 
-def _how_to_restore(history: History, change: Change, values: Values) -> str:
-    name, before = history.before(change)
-    source = [name] if name else []
-    what = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
-    command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", what, "-dry-run"])
+def _restore_hint(history: History, change: Change, values: Values) -> str:
+    """Return a hint with the command that previews a restore to just before `change`."""
+    backup_name, before = history.before(change)
+    source = [backup_name] if backup_name else []
+    scope_flag = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
+    command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", scope_flag, "-dry-run"])
     return (
         "to restore to just before a change, use its revision minus 1; for the last change listed: "
         + command

@@ -57,13 +57,13 @@ def _is_proxy(values: FlagValues) -> bool:
     """
     settings = values.settings
     names = {name for name in settings if settings[name].name != f.variable(name)}
-    of_proxy = names & (_PROXY_NAMES - _SCHEDULER_NAMES)
-    of_scheduler = names & (_SCHEDULER_NAMES - _PROXY_NAMES)
-    if of_proxy and of_scheduler:
-        strays = min(of_proxy, of_scheduler, key=len)
-        owner = "proxy" if strays is of_proxy else "scheduler"
-        raise BadUsage(f"{settings[min(strays)].origin()} is only for a {owner}: remove it")
-    return bool(of_proxy) or (not of_scheduler and "proxy" in Path(values["config"]).name)
+    proxy_only = names & (_PROXY_NAMES - _SCHEDULER_NAMES)
+    scheduler_only = names & (_SCHEDULER_NAMES - _PROXY_NAMES)
+    if proxy_only and scheduler_only:
+        misplaced = min(proxy_only, scheduler_only, key=len)
+        owner = "proxy" if misplaced is proxy_only else "scheduler"
+        raise BadUsage(f"{settings[min(misplaced)].origin()} is only for a {owner}: remove it")
+    return bool(proxy_only) or (not scheduler_only and "proxy" in Path(values["config"]).name)
 
 
 def _scheduler_results(values: FlagValues) -> Iterator[Result]:
@@ -100,13 +100,13 @@ def check(_client: Client, values: FlagValues, output: Output) -> None:
             result = evolve(result, message=values.located(result.message))
         results.append(result)
         if output.form == "table":
-            output.show(None, [_line(result)])
+            output.show(None, [_result_line(result)])
     output.show([asdict(result) | {"outcome": result.outcome.value} for result in results], [])
     if failed := [result.name for result in results if result.outcome is Outcome.FAILED]:
         raise EtcdMesosError(f"these checks failed: {', '.join(failed)}")
 
 
-def _line(result: Result) -> Line:
+def _result_line(result: Result) -> Line:
     outcome = result.outcome.upper() if result.outcome is Outcome.FAILED else result.outcome
     remedy = f".  Remedy: {result.remedy}" if result.remedy else ""
     text = f"{outcome:<9}{result.name:<14}{result.message}{remedy}"

@@ -20,7 +20,8 @@ def close(client: Client, values: Values, output: Output) -> None:
         return
     operation = client.close_cluster(retry_for=values["retry_for"])
     output.note(operation.message)
-    text, handover = operation.wait(), operation.handover()
+    text = operation.wait()
+    handover = operation.handover()
     lines = [Line(text)]
     if flags := shlex.join(handover.restore_flags):
         lines.append(Line(f"start the scheduler at the other site with {flags}"))

@@ -35,16 +35,19 @@ COLUMNS = {
 
 def clusters(client: Client, values: Values, output: Output) -> None:
     """Print one line for each cluster, whether its schedulers answer or not."""
-    below_a_path = values["admin"].startswith("zk://") and not values["master"]
-    entries = list(map(asdict, in_zookeeper(client) if below_a_path else _on_mesos(client, values)))
-    lines = [Line(f"no cluster {'has a record there' if below_a_path else 'runs there'}")]
+    from_zookeeper = values["admin"].startswith("zk://") and not values["master"]
+    entries = list(
+        map(asdict, in_zookeeper(client) if from_zookeeper else _clusters_on_mesos(client, values))
+    )
+    lines = [Line(f"no cluster {'has a record there' if from_zookeeper else 'runs there'}")]
     if entries:
-        head, *rows = table(entries, COLUMNS, output.width).split("\n")
+        header, *rows = table(entries, COLUMNS, output.width).split("\n")
         colours = [GREEN if entry["phase"] == "healthy" else YELLOW for entry in entries]
-        lines = [Line(head, BOLD), *map(Line, rows, colours)]
+        lines = [Line(header, BOLD), *map(Line, rows, colours)]
     output.show({"clusters": entries}, lines)
 
 
-def _on_mesos(client: Client, values: Values) -> Iterator[ClusterSummary]:
+def _clusters_on_mesos(client: Client, values: Values) -> Iterator[ClusterSummary]:
+    """Return the clusters on -master, or by default on the scheduler's own master."""
     config = f.to_config(MasterConfig, {**values, "master": values["master"] or master_of(client)})
     return on_mesos(client, config, try_https=not values["master"])

@@ -1,7 +1,7 @@
-"""Scripts by which shells complete the program's commands, flags and their values.
+"""Generates the shell completion scripts for the commands, their flags and the flags' values.
 
-Made from the tables that the program is made of.  When a key is pressed, it is run for the names of
-members and backups alone.
+The scripts are built from the command and flag tables.  They run the program only to list the names
+of members and backups.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ SHELLS = ("bash", "zsh", "fish")
 LISTED_BY = {"member": "members", "backup": "backup list"}
 """The command that lists a flag's values, in its first column."""
 ADMIN = "-(config|admin|admin-ca-file)[= ]+[^ ]+"
-"""What a line says of the scheduler; the rest is in the environment."""
+"""Matches the flags that select the scheduler on the line being completed.
+
+Any other connection settings come from the environment.
+"""
 
 
 def completion(_client: Client, values: Values, _output: Output) -> None:
@@ -32,21 +35,21 @@ def completion(_client: Client, values: Values, _output: Output) -> None:
 
 
 def script(shell: str, program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
-    """To be sourced by `shell`.  `flags` are those of every command."""
-    scripts = {"bash": _bash, "zsh": _zsh, "fish": _fish}
+    """Return the completion script for `shell`.  `flags` are those that every command has."""
+    scripts = {"bash": _bash_script, "zsh": _zsh_script, "fish": _fish_script}
     if shell not in scripts:
         raise BadUsage(f"{shell!r:.80} is not one of {', '.join(SHELLS)}")
     return scripts[shell](program, flags, commands)
 
 
-def _values(flag: f.Flag) -> Sequence[str] | None:
-    """What it may be; None for a file."""
+def _flag_choices(flag: f.Flag) -> Sequence[str] | None:
+    """Return the flag's fixed choices, which may be empty, or None if its value is a path."""
     if flag.is_path or flag.name in ("config", "to", "into"):
         return None
     return getattr(flag.kind, "words", ())
 
 
-_NAMES = """\
+_LIST_NAMES_FUNCTION = """\
 # The names that a command lists: PROGRAM LINE COMMAND...
 {function}_names() {{
     grep -oE -e '{admin}' <<<"$2" | sed -E 's/[= ]+/=/' |
@@ -82,54 +85,57 @@ complete -F {function} {program}
 """
 
 
-def _bash(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
-    by_value: dict[str, list[str]] = {}
+def _bash_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
+    flags_by_action: dict[str, list[str]] = {}
     for flag in dict.fromkeys(
         (*flags, *(flag for command in commands for flag in command.own_flags()))
     ):
         if flag.kind is not f.boolean:
-            by_value.setdefault(_bash_value(program, flag), []).extend(
+            flags_by_action.setdefault(_bash_value(program, flag), []).extend(
                 name for name in flag.written if not name.startswith("--")
             )
     return _BASH.format(
         program=program,
-        names_of=_NAMES.format(function=_function(program), admin=ADMIN),
-        function=_function(program),
+        names_of=_LIST_NAMES_FUNCTION.format(function=_shell_function_name(program), admin=ADMIN),
+        function=_shell_function_name(program),
         values="\n".join(
-            f"        {'|'.join(names)})\n            {value}return ;;"
-            for value, names in by_value.items()
+            f"        {'|'.join(names)})\n            {action}return ;;"
+            for action, names in flags_by_action.items()
         ),
         commands="\n".join(_bash_command(program, flags, command) for command in commands),
-        flags=_names(flags),
+        flags=_flag_names(flags),
         names=" ".join(command.name for command in commands),
     )
 
 
 def _bash_command(program: str, flags: Sequence[f.Flag], command: Command) -> str:
-    # A space where there is nothing to offer: the command is known all the same.
-    own, words = _names((*flags, *command.own_flags())), " ".join(command.first_words()) or " "
+    """Return the bash `case` branch that completes the command's flags and arguments."""
+    flag_names = _flag_names((*flags, *command.own_flags()))
+    # A space keeps $offered non-empty, so that the script does not offer the commands again.
+    words = " ".join(command.first_words()) or " "
     if command.listed_by:
         words += f" {_bash_names(program, command.listed_by)}"
     return f"""\
             {command.name})
-                [[ $current == -* ]] && offered="{own}" || offered="{words}"
+                [[ $current == -* ]] && offered="{flag_names}" || offered="{words}"
                 break ;;"""
 
 
-def _names(flags: Iterable[f.Flag]) -> str:
+def _flag_names(flags: Iterable[f.Flag]) -> str:
     return " ".join(f"-{flag.name}" for flag in flags)
 
 
 def _bash_names(program: str, command: str) -> str:
-    return f'$({_function(program)}_names "${{COMP_WORDS[0]}}" "$COMP_LINE" {command})'
+    """Return the bash expression that expands to the names that `command` lists."""
+    return f'$({_shell_function_name(program)}_names "${{COMP_WORDS[0]}}" "$COMP_LINE" {command})'
 
 
 def _bash_value(program: str, flag: f.Flag) -> str:
-    """What sets COMPREPLY to its values."""
+    """Return the bash code that sets COMPREPLY to the flag's possible values, if it has any."""
     if flag.name in LISTED_BY:
         names = _bash_names(program, LISTED_BY[flag.name])
         return f'mapfile -t COMPREPLY < <(compgen -W "{names}" -- "$current"); '
-    if (values := _values(flag)) is None:
+    if (values := _flag_choices(flag)) is None:
         return 'compopt -o filenames; mapfile -t COMPREPLY < <(compgen -f -- "$current"); '
     if not values:
         return ""
@@ -163,40 +169,43 @@ fi
 """
 
 
-def _zsh(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
+def _zsh_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     return _ZSH.format(
         program=program,
-        names_of=_NAMES.format(function=_function(program), admin=ADMIN),
-        function=_function(program),
-        names="\n".join(f"        {_quoted(f'{c.name}:{c.summary}')}" for c in commands),
+        names_of=_LIST_NAMES_FUNCTION.format(function=_shell_function_name(program), admin=ADMIN),
+        function=_shell_function_name(program),
+        names="\n".join(f"        {_single_quoted(f'{c.name}:{c.summary}')}" for c in commands),
         flags=" ".join(_zsh_flag(program, flag) for flag in flags),
         commands="\n".join(_zsh_command(program, flags, command) for command in commands),
     )
 
 
 def _zsh_command(program: str, flags: Sequence[f.Flag], command: Command) -> str:
-    told = " ".join(_zsh_flag(program, flag) for flag in (*flags, *command.own_flags()))
-    offers = " ".join(command.first_words())
-    words = _quoted(f"1:word:({offers})") if offers else ""
+    """Return the zsh `case` branch that completes the command's flags and arguments."""
+    flag_specs = " ".join(_zsh_flag(program, flag) for flag in (*flags, *command.own_flags()))
+    choices = " ".join(command.first_words())
+    argument_spec = _single_quoted(f"1:word:({choices})") if choices else ""
     if command.listed_by:
-        words = _quoted(f"*:word:{_zsh_names(program, command.listed_by, offers)}")
-    return f"                {command.name}) _arguments {told} {words} ;;"
+        argument_spec = _single_quoted(f"*:word:{_zsh_names(program, command.listed_by, choices)}")
+    return f"                {command.name}) _arguments {flag_specs} {argument_spec} ;;"
 
 
-def _zsh_names(program: str, command: str, offers: str = "") -> str:
-    asked = f'{_function(program)}_names "$program" "$BUFFER" {command}'
-    return f'{{compadd {offers} ${{(f)"$({asked})"}}}}'
+def _zsh_names(program: str, command: str, choices: str = "") -> str:
+    """Return the zsh action that offers `choices` and the names that `command` lists."""
+    list_names = f'{_shell_function_name(program)}_names "$program" "$BUFFER" {command}'
+    return f'{{compadd {choices} ${{(f)"$({list_names})"}}}}'
 
 
 def _zsh_flag(program: str, flag: f.Flag) -> str:
-    about = re.sub(r"([][:\\])", r"\\\1", _short(flag.help))
-    values = _values(flag)
+    """Return the flag's specifications for zsh's `_arguments`."""
+    description = re.sub(r"([][:\\])", r"\\\1", _first_clause(flag.help))
+    values = _flag_choices(flag)
     action = "_files" if values is None else f"({' '.join(values)})"
     if flag.name in LISTED_BY:
         action = _zsh_names(program, LISTED_BY[flag.name])
-    argument, mark = ("", "") if flag.kind is f.boolean else (f":{flag.name}:{action}", "=")
-    short = [_quoted(f"-{flag.short}[{about}]{argument}")] if flag.short else []
-    return " ".join([*short, _quoted(f"-{flag.name}{mark}[{about}]{argument}")])
+    argument, separator = ("", "") if flag.kind is f.boolean else (f":{flag.name}:{action}", "=")
+    short = [_single_quoted(f"-{flag.short}[{description}]{argument}")] if flag.short else []
+    return " ".join([*short, _single_quoted(f"-{flag.name}{separator}[{description}]{argument}")])
 
 
 _FISH = """\
@@ -212,45 +221,49 @@ complete -c {program} -f
 """
 
 
-def _fish(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
+def _fish_script(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     lines = [_fish_flag(program, flag) for flag in flags]
-    named = " ".join(command.name for command in commands)
+    command_names = " ".join(command.name for command in commands)
     for command in commands:
-        about = _quoted(command.summary)
-        first = _quoted(f"not __fish_seen_subcommand_from {named}")
-        lines.append(f"complete -c {program} -n {first} -a {command.name} -d {about}")
-        then = f"-n '__fish_seen_subcommand_from {command.name}'"
-        offers = " ".join(command.first_words())
+        description = _single_quoted(command.summary)
+        no_command_yet = _single_quoted(f"not __fish_seen_subcommand_from {command_names}")
+        lines.append(
+            f"complete -c {program} -n {no_command_yet} -a {command.name} -d {description}"
+        )
+        after_command = f"-n '__fish_seen_subcommand_from {command.name}'"
+        choices = " ".join(command.first_words())
         if command.listed_by:
-            offers += f" ({_function(program)}_names {command.listed_by})"
-        if offers:
-            lines.append(f"complete -c {program} {then} -a {_quoted(offers)}")
-        lines += [f"{_fish_flag(program, flag)} {then}" for flag in command.own_flags()]
+            choices += f" ({_shell_function_name(program)}_names {command.listed_by})"
+        if choices:
+            lines.append(f"complete -c {program} {after_command} -a {_single_quoted(choices)}")
+        lines += [f"{_fish_flag(program, flag)} {after_command}" for flag in command.own_flags()]
     return _FISH.format(
-        program=program, function=_function(program), admin=ADMIN, lines="\n".join(lines)
+        program=program, function=_shell_function_name(program), admin=ADMIN, lines="\n".join(lines)
     )
 
 
 def _fish_flag(program: str, flag: f.Flag) -> str:
-    values, takes = _values(flag), ""
+    """Return fish's `complete` command for the flag."""
+    values = _flag_choices(flag)
+    value_options = ""
     if flag.name in LISTED_BY:
-        takes = f"-xa '({_function(program)}_names {LISTED_BY[flag.name]})'"
+        value_options = f"-xa '({_shell_function_name(program)}_names {LISTED_BY[flag.name]})'"
     elif values is None:
-        takes = "-rF"
+        value_options = "-rF"
     elif flag.kind is not f.boolean:
-        takes = f"-xa '{' '.join(values)}'"
+        value_options = f"-xa '{' '.join(values)}'"
     short = f"-s {flag.short} " if flag.short else ""
-    return f"complete -c {program} {short}-o {flag.name} {takes} -d {_quoted(_short(flag.help))}"
+    description = _single_quoted(_first_clause(flag.help))
+    return f"complete -c {program} {short}-o {flag.name} {value_options} -d {description}"
 
 
-def _function(program: str) -> str:
+def _shell_function_name(program: str) -> str:
     return f"_{program.replace('-', '_')}"
 
 
-def _short(text: str) -> str:
-    """The beginning of it, as far as it can stand alone."""
+def _first_clause(text: str) -> str:
     return text.partition(";")[0]
 
 
-def _quoted(text: str) -> str:
+def _single_quoted(text: str) -> str:
     return "'" + text.replace("'", "'\\''") + "'"

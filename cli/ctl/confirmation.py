@@ -20,13 +20,16 @@ class Cancelled(EtcdMesosError):
 
 
 def must_confirm(values: Values) -> bool:
-    """Whether the command was typed at an interactive shell, without -yes or -dry-run."""
+    """Return whether the command was typed at an interactive shell, without -yes or -dry-run."""
     on_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stderr))
     return on_terminal and _leads_foreground_job() and not (values["yes"] or values.get("dry_run"))
 
 
 def _leads_foreground_job() -> bool:
-    """An interactive shell gives each command its own process group.  A script does not."""
+    """Return whether this process leads the terminal's foreground process group.
+
+    An interactive shell gives each command its own process group.  A script does not.
+    """
     try:
         return os.tcgetpgrp(sys.stdin.fileno()) == os.getpid()
     except OSError:  # stdin is not the controlling terminal

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @frozen
 class Command:
-    """One command; `words` follow its name."""
+    """The definition of one command: its arguments, flags and help, and where its code is."""
 
     name: str
     module: str
@@ -27,15 +27,16 @@ class Command:
     summary: str
     """One line for the list of commands."""
     words: tuple[str, ...] = ()
+    """The names of the positional arguments.  `x?` is optional, and `x...` takes one or more."""
     flags: tuple[f.Flag, ...] = ()
     more_flags: Callable[[ModuleType], Iterable[f.Flag]] | None = None
     """Gets the flags that the module defines."""
     offers: Callable[[ModuleType], Iterable[str]] | None = None
-    """Gets the possible first words from the module, for completion."""
+    """Gets the choices for the first argument from the module, for shell completion."""
     reads_file: Callable[[ModuleType], f.ReadFile] | None = None
     """Gets the reader of -config from the module, if the command has its own."""
     listed_by: str = ""
-    """The command that lists more first words, in its first column."""
+    """The command whose first output column has more choices for the first argument."""
     example: str = field(kw_only=True)
     """The arguments of a typical run, after the command's name."""
     details: str = ""
@@ -52,20 +53,20 @@ class Command:
         return " ".join([self.name, *map(f.shown, self.words)])
 
     def own_flags(self) -> tuple[f.Flag, ...]:
-        """Its flags, without those that every command has."""
-        return (*self.flags, *(self.more_flags(self._imported()) if self.more_flags else ()))
+        """Return the command's flags, without those that every command has."""
+        return (*self.flags, *(self.more_flags(self._import_module()) if self.more_flags else ()))
 
     def own_file_reader(self) -> f.ReadFile | None:
         """Return the command's own reader of -config, if it has one."""
-        return self.reads_file(self._imported()) if self.reads_file else None
+        return self.reads_file(self._import_module()) if self.reads_file else None
 
     def first_words(self) -> Iterable[str]:
-        """The possible first words that are known without asking a scheduler."""
-        return self.offers(self._imported()) if self.offers else ()
+        """Return the choices for the first argument that are known without a scheduler."""
+        return self.offers(self._import_module()) if self.offers else ()
 
     def function(self) -> Callable[[Client, Values, Output], None]:
-        """The function that runs the command and prints the answer.  It raises EtcdMesosError."""
-        return getattr(self._imported(), self.name.replace("-", "_"))  # type: ignore[no-any-return]
+        """Import and return the function that runs the command, which may raise EtcdMesosError."""
+        return getattr(self._import_module(), self.name.replace("-", "_"))  # type: ignore[no-any-return]
 
-    def _imported(self) -> ModuleType:
+    def _import_module(self) -> ModuleType:
         return importlib.import_module(self.module)

@@ -27,100 +27,107 @@ from .overview import summary
 
 @frozen
 class Entry:
-    """One thing that is explained."""
+    """The explanation of one term.  Its field names are the keys of the JSON output."""
 
     kind: str
     """Where the name appears, such as "phase", "finding" or "alert"."""
     name: str
     means: str
     do: str = ""
-    """What to do about it; "" for nothing."""
+    """The recommended action, or "" if there is none."""
     steps: tuple[str, ...] = ()
     """The lines of a section of the manual, which take the place of `do`."""
 
 
 def explain(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """Explain a word or a section of the manual, or else the current status."""
+    """Explain a term or a section of the manual, or else the current status."""
     if ".md" in values["word"]:
         lines = section(values["word"])
         if not lines:
             raise BadUsage(f"{values['word']!r:.80} is not in the manual")
         output.show({"text": lines}, map(Line, lines))
         return
-    known = _known()
-    first: list[Line] = []
+    glossary = _all_entries()
+    header: list[Line] = []
     if values["word"]:
-        entries = _about(values["word"], known)
+        entries = _look_up(values["word"], glossary)
     else:
         status = client.get("status")
-        first, entries = [*summary(status, datetime.now(UTC)), Line()], _present(status, known)
-    output.show([asdict(entry) for entry in entries], [*first, *_lines(entries)])
+        header = [*summary(status, datetime.now(UTC)), Line()]
+        entries = _entries_for_status(status, glossary)
+    output.show([asdict(entry) for entry in entries], [*header, *_entry_lines(entries)])
 
 
 def names() -> list[str]:
-    """Every word that is explained."""
-    return sorted({entry.name for entry in _known()})
+    """Return every term that has an explanation."""
+    return sorted({entry.name for entry in _all_entries()})
 
 
-def _lines(entries: list[Entry]) -> Iterator[Line]:
-    """Neighbours with the same advice share it."""
-    for (do, steps), same in groupby(entries, key=lambda entry: (entry.do, entry.steps)):
-        yield from (Line(f"{entry.name} ({entry.kind}): {entry.means}") for entry in same)
-        if do:
-            yield Line(f"  what to do: {do}")
+def _entry_lines(entries: list[Entry]) -> Iterator[Line]:
+    """Yield the lines for `entries`.  Advice that consecutive entries share is shown once."""
+    for (action, steps), group in groupby(entries, key=lambda entry: (entry.do, entry.steps)):
+        yield from (Line(f"{entry.name} ({entry.kind}): {entry.means}") for entry in group)
+        if action:
+            yield Line(f"  what to do: {action}")
         yield from (Line(f"    {step}") for step in steps)
 
 
-def _about(word: str, known: tuple[Entry, ...]) -> list[Entry]:
-    wanted = _normalized(word)
-    if entries := [entry for entry in known if _normalized(entry.name) == wanted]:
+def _look_up(term: str, glossary: tuple[Entry, ...]) -> list[Entry]:
+    """Return the entries for `term`.  Raises BadUsage, with suggestions, if there are none."""
+    wanted = _normalized(term)
+    if entries := [entry for entry in glossary if _normalized(entry.name) == wanted]:
         return entries
-    spellings = {_normalized(entry.name): entry.name for entry in known}
-    near = [spellings[name] for name in difflib.get_close_matches(wanted, spellings, n=3)]
-    hint = f": did you mean {' or '.join(near)}?" if near else ""
-    raise BadUsage(f"{word!r:.80} is not a term of status, events or alerts{hint}")
+    spellings = {_normalized(entry.name): entry.name for entry in glossary}
+    suggestions = [spellings[name] for name in difflib.get_close_matches(wanted, spellings, n=3)]
+    hint = f": did you mean {' or '.join(suggestions)}?" if suggestions else ""
+    raise BadUsage(f"{term!r:.80} is not a term of status, events or alerts{hint}")
 
 
-def _normalized(word: str) -> str:
-    return word.strip().lower().replace("-", "_").replace(" ", "_")
+def _normalized(term: str) -> str:
+    return term.strip().lower().replace("-", "_").replace(" ", "_")
 
 
-def _present(status: Mapping[str, Any], known: tuple[Entry, ...]) -> list[Entry]:
-    """The present phase and each reason and finding, with its details."""
-    advice = {(entry.kind, entry.name): entry for entry in known}
-    finding = {item["reason"]: item["name"] for item in status["findings"]}
-    entries = [advice["phase", status["phase"]]]
+def _entries_for_status(status: Mapping[str, Any], glossary: tuple[Entry, ...]) -> list[Entry]:
+    """Return an entry for the current phase, and one for each current reason and finding."""
+    by_kind_and_name = {(entry.kind, entry.name): entry for entry in glossary}
+    finding_names = {item["reason"]: item["name"] for item in status["findings"]}
+    entries = [by_kind_and_name["phase", status["phase"]]]
     codes = {reason["reason"] for reason in status["reasons"]}
     other_findings = [item for item in status["findings"] if item["reason"] not in codes]
     for reason in (*status["reasons"], *other_findings):
         code = reason["reason"]
-        entry = advice.get(("finding", finding.get(code, "")), advice.get(("reason", code)))
-        about = (entry.do, entry.steps) if entry else ()
-        entries.append(Entry("reason", code, reason["text"], *about))
+        entry = by_kind_and_name.get(
+            ("finding", finding_names.get(code, "")), by_kind_and_name.get(("reason", code))
+        )
+        action_and_steps = (entry.do, entry.steps) if entry else ()
+        entries.append(Entry("reason", code, reason["text"], *action_and_steps))
     return entries
 
 
 @cache
-def _known() -> tuple[Entry, ...]:
-    return tuple(_read())
+def _all_entries() -> tuple[Entry, ...]:
+    return tuple(_load_entries())
 
 
-def _read() -> Iterator[Entry]:
+def _load_entries() -> Iterator[Entry]:
+    """Yield an entry for each term in the statecharts, the advice and the alerting rules."""
     chart = definition.read("cluster")
-    yield from (Entry("phase", name, means) for name, means in chart.states.items())
+    yield from (Entry("phase", name, meaning) for name, meaning in chart.states.items())
     advice = read_advice()
-    yield from (Entry("verdict", name, means) for name, means in advice.verdicts.items())
+    yield from (Entry("verdict", name, meaning) for name, meaning in advice.verdicts.items())
     for finding in advice.findings:
         for name in finding.names:
-            yield Entry("finding", name, plain(finding.means), *_advice(finding.do))
+            yield Entry("finding", name, plain(finding.means), *_parse_advice(finding.do))
     for code in Code:
         message = advice.message(code, lambda label: label.upper().replace(" ", "_"))
-        yield Entry("reason", str(code), message, *_advice(advice.action(code)))
-    steps = definition.read("member").states
-    yield from (Entry("state of a member", name, means) for name, means in steps.items())
-    yield from (Entry("in the status", name, means) for name, means in advice.figures.items())
-    yield from (Entry("event", name, means) for name, means in advice.events.items())
-    yield from (Entry("event", name, means) for name, means in chart.events.items())
+        yield Entry("reason", str(code), message, *_parse_advice(advice.action(code)))
+    member_states = definition.read("member").states
+    yield from (
+        Entry("state of a member", name, meaning) for name, meaning in member_states.items()
+    )
+    yield from (Entry("in the status", name, meaning) for name, meaning in advice.figures.items())
+    yield from (Entry("event", name, meaning) for name, meaning in advice.events.items())
+    yield from (Entry("event", name, meaning) for name, meaning in chart.events.items())
     yield from _alerts()
 
 
@@ -139,8 +146,8 @@ def _alerts() -> Iterator[Entry]:
         yield Entry("alert", name, "; or ".join(texts), steps=tuple(section(address)))
 
 
-def _advice(text: str) -> tuple[str, tuple[str, ...]]:
-    """Return `do` and `steps` of an Entry."""
+def _parse_advice(text: str) -> tuple[str, tuple[str, ...]]:
+    """Return an Entry's `do` and `steps`.  Advice that is only a link becomes that section."""
     if match := re.fullmatch(rf"See {LINK.pattern}", text):
         return "", tuple(section(match[2]))
     return plain(text), ()

@@ -1,4 +1,4 @@
-"""What etcd-mesos-ctl takes from the file of -config, which may be the scheduler's own file.
+"""Reads the settings of etcd-mesos-ctl from -config, which may be the scheduler's own file.
 
 A file says where a cluster is, and how to get access to it.  It never says what a command does:
 -yes, -force, -prefix and similar flags are not keys.
@@ -23,8 +23,8 @@ from .definition import Command
 from .keys import ACCESS_FLAGS
 
 KEYS = (*FLAGS, *ACCESS_FLAGS, *scheduler_flags.FLAGS)
-_OF_THE_CONNECTION = frozenset(flag.name for flag in FLAGS) - {"output"}
-_ABOUT_THE_ADMIN_INTERFACE = (
+_CONNECTION_FLAGS = frozenset(flag.name for flag in FLAGS) - {"output"}
+_ADMIN_INTERFACE_FLAGS = (
     *("zk-framework-persist", "cluster-name", "framework-name", "master"),
     *("address", "advertise-address", "admin-port", "advertise-admin-port"),
     *("admin-tls", "ca-cert-file", "admin-token-file"),
@@ -38,12 +38,12 @@ def read(
     """Return the file's settings for `command`.  Raises BadUsage and Unavailable."""
     settings = config_file.read(KEYS, path)
     if command.offline:
-        return {name: settings[name] for name in settings if name not in _OF_THE_CONNECTION}
+        return {name: settings[name] for name in settings if name not in _CONNECTION_FLAGS}
     scheduler = _scheduler_values(settings, environment)
     settings = dict(_credentials(scheduler)) | settings
     if "admin" not in {*settings, *overrides}:
         with scheduler.locating_errors():
-            settings |= _admin(scheduler)
+            settings |= _admin_setting(scheduler)
     if f.variables(environment).get(TOKEN_VARIABLE):
         settings.pop("token-file", None)
     return settings
@@ -56,35 +56,40 @@ def local_connection(path: str, environment: Mapping[str, str]) -> dict[str, str
     """
     scheduler = _scheduler_values(config_file.read(KEYS, path) if path else {}, environment)
     ca_file = scheduler["ca_cert_file"] if scheduler["admin_tls"] else ""
-    return {"admin": _address(scheduler), "admin_ca_file": ca_file}
+    return {"admin": _advertised_address(scheduler), "admin_ca_file": ca_file}
 
 
 def _scheduler_values(settings: dict[str, Setting], environment: Mapping[str, str]) -> FlagValues:
-    flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ABOUT_THE_ADMIN_INTERFACE]
+    """Parse the scheduler's settings that locate and secure its admin interface."""
+    flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ADMIN_INTERFACE_FLAGS]
     return f.values_of(flags, settings | f.from_environment(flags, environment))
 
 
 def _credentials(scheduler: FlagValues) -> Iterator[tuple[str, Setting]]:
+    """Yield the settings -token-file and -admin-ca-file that follow from the scheduler's."""
     if scheduler["admin_token_file"]:
         yield "token-file", scheduler.settings["admin-token-file"]
     if scheduler["admin_tls"] and scheduler["ca_cert_file"]:
         yield "admin-ca-file", scheduler.settings["ca-cert-file"]
 
 
-def _admin(scheduler: FlagValues) -> dict[str, Setting]:
+def _admin_setting(scheduler: FlagValues) -> dict[str, Setting]:
     """Return the setting -admin: the cluster's path in ZooKeeper, or its scheduler's address."""
-    url, settings = scheduler["zk_framework_persist"], scheduler.settings
+    url = scheduler["zk_framework_persist"]
+    settings = scheduler.settings
     if zookeeper_url("zk-framework-persist", url):
         framework = framework_name(scheduler["cluster_name"], scheduler["framework_name"])
-        source, admin = "zk-framework-persist", f"{url.rstrip('/')}/{framework}"
+        source = "zk-framework-persist"
+        admin = f"{url.rstrip('/')}/{framework}"
     else:
         sources = ("advertise-address", "address", "admin-port", "master")
         source = next((name for name in sources if name in settings), "")
-        admin = _address(scheduler)
+        admin = _advertised_address(scheduler)
+    # Copy the source setting, so that an error names the place where the address was set.
     return {"admin": evolve(settings[source], texts=(admin,))} if source else {}
 
 
-def _address(scheduler: FlagValues) -> str:
+def _advertised_address(scheduler: FlagValues) -> str:
     """Return the host:port that a scheduler with these settings advertises on this machine."""
     port = scheduler["advertise_admin_port"] or scheduler["admin_port"]
     if not port:

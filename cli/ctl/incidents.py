@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl incidents: each outage or member failure as one entry."""
+"""etcd-mesos-ctl incidents: prints a summary of each outage or member failure."""
 
 from __future__ import annotations
 
@@ -15,21 +15,29 @@ LATEST = "latest"
 
 
 def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """Each incident in Markdown; with an ID, that incident and its events."""
-    found = client.get("incidents")["incidents"]
+    """Print all incidents in Markdown or, given an ID, that incident and its events."""
+    all_incidents = client.get("incidents")["incidents"]
     if not values["id"]:
-        lines = [line for one in found for line in (Line(), *_report(one))][1:]
-        output.show({"incidents": found}, lines or [Line("The event history has no incidents.")])
+        lines = [line for incident in all_incidents for line in (Line(), *_report_lines(incident))][
+            1:
+        ]
+        output.show(
+            {"incidents": all_incidents}, lines or [Line("The event history has no incidents.")]
+        )
         return
-    chosen = [one for one in found if values["id"] in (one["id"], LATEST)][-1:]
+    chosen = [incident for incident in all_incidents if values["id"] in (incident["id"], LATEST)][
+        -1:
+    ]
     if not chosen:
         raise BadUsage(f"there is no incident {values['id']!r:.80}: run incidents to list them")
-    ids = set(chosen[0]["events"])
-    events = [event for event in client.get("events")["events"] if event["id"] in ids]
-    quoted = (Line(f"    {one.text}", one.colour, whole=True) for one in map(event_line, events))
-    lines = [*_report(chosen[0]), Line(), Line("### Events"), Line(), *quoted]
+    event_ids = set(chosen[0]["events"])
+    events = [event for event in client.get("events")["events"] if event["id"] in event_ids]
+    event_lines = (
+        Line(f"    {line.text}", line.colour, whole=True) for line in map(event_line, events)
+    )
+    lines = [*_report_lines(chosen[0]), Line(), Line("### Events"), Line(), *event_lines]
     output.show({"incidents": chosen, "events": events}, lines)
 
 
-def _report(incident: Mapping[str, Any]) -> Iterator[Line]:
+def _report_lines(incident: Mapping[str, Any]) -> Iterator[Line]:
     return (Line(text, whole=True) for text in incident["report"].splitlines())

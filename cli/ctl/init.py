@@ -38,11 +38,13 @@ def read_file(_path: str, overrides: Mapping[str, Setting]) -> Mapping[str, Sett
 
 
 def init(_client: Client, values: FlagValues, output: Output) -> None:
-    """Create the folder, and say what to do with it."""
+    """Create the cluster's folder, and print a summary and the next steps."""
     if not values["dir"]:
         raise BadUsage("DIR is empty: name the folder for the cluster's files")
     account = Account.for_services(values["service_user"])
-    folder = create(Path(values["dir"]), dict(_chosen(values)), account, _parse)
+    folder = create(
+        Path(values["dir"]), dict(_explicit_flags(values)), account, _parse_scheduler_config
+    )
     document = {
         "folder": str(folder.path),
         "files": list(folder.files),
@@ -54,7 +56,7 @@ def init(_client: Client, values: FlagValues, output: Output) -> None:
     output.show(document, [*_summary(folder, account), *_next_steps(folder, account)])
 
 
-def _chosen(values: FlagValues) -> Iterator[tuple[str, str | tuple[str, ...]]]:
+def _explicit_flags(values: FlagValues) -> Iterator[tuple[str, str | tuple[str, ...]]]:
     """Yield the scheduler's flags that are set, as they were typed but with absolute paths."""
     for flag in scheduler_flags.FLAGS:
         setting = values.settings.get(flag.name)
@@ -65,7 +67,7 @@ def _chosen(values: FlagValues) -> Iterator[tuple[str, str | tuple[str, ...]]]:
             yield flag.name, tuple(texts) if flag.repeatable else texts[0]
 
 
-def _parse(texts: FlagTexts) -> SchedulerConfig:
+def _parse_scheduler_config(texts: FlagTexts) -> SchedulerConfig:
     settings = {
         name: Setting(f"-{name}", (value,) if isinstance(value, str) else value)
         for name, value in texts.items()

@@ -53,7 +53,7 @@ def lost_writes(client: Client, values: Values, output: Output) -> None:
             if values["put_back"]:
                 _put_back(plan, values, output)
             else:
-                _list(plan, output)
+                _print_lost_writes(plan, output)
     except NoLostWrites as error:
         if values["put_back"]:
             raise
@@ -74,7 +74,7 @@ def _check_flags(values: Values) -> None:
 # Listing
 
 
-def _described(write: LostWrite) -> dict[str, Any]:
+def _write_document(write: LostWrite) -> dict[str, Any]:
     return {
         "key": key_text(write.key),
         "write": "delete" if write.deleted else "put",
@@ -84,22 +84,23 @@ def _described(write: LostWrite) -> dict[str, Any]:
     }
 
 
-def _list(plan: LostWritesPlan, output: Output) -> None:
-    writes = list(map(_described, plan.writes()))
+def _print_lost_writes(plan: LostWritesPlan, output: Output) -> None:
+    writes = list(map(_write_document, plan.writes()))
     document = {"member": plan.member, "base_revision": plan.base_revision, "writes": writes}
-    output.show(document, _lines(writes, plan.member))
+    output.show(document, _table_lines(writes, plan.member))
 
 
-def _lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[Line]:
+def _table_lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[Line]:
     if not writes:
         yield Line(f"this cluster already has all selected writes of {member}")
         return
     yield Line(f"{'WRITE':<12}{'REVISION':<12}{'IN THIS CLUSTER':<17}KEY", BOLD)
     for row in writes:
-        what, state = row["write"] + " (lease)" * row["lease"], "unchanged"
+        kind = row["write"] + " (lease)" * row["lease"]
+        state = "unchanged"
         if row["changed_since"]:
             state = "changed since"
-        text = f"{what:<12}{row['revision'] or '-':<12}{state:<17}{printable(row['key'])}"
+        text = f"{kind:<12}{row['revision'] or '-':<12}{state:<17}{printable(row['key'])}"
         yield Line(text, YELLOW if row["changed_since"] else "", whole=True)
     yield Line(
         f"keys that differ from {member}: {len(writes)}; put them back with etcd-mesos-ctl "
@@ -119,13 +120,15 @@ def _confirm(changes: KeyChanges) -> None:
 
 
 def _put_back(plan: LostWritesPlan, values: Values, output: Output) -> None:
+    """Write the lost writes to the cluster, unless -dry-run is set, and print the result."""
     printer = ProgressPrinter(output)
     if values["dry_run"]:
         result = plan.dry_run(on_progress=printer)
     else:
-        ask = _confirm if must_confirm(values) else None
-        result = plan.apply(before_writing=ask, on_progress=printer)
-    deleted, changed = result.deleted.count, result.changed_since
+        confirm_changes = _confirm if must_confirm(values) else None
+        result = plan.apply(before_writing=confirm_changes, on_progress=printer)
+    deleted = result.deleted.count
+    changed = result.changed_since
     document = {
         "put": result.created.count + result.overwritten.count,
         "deleted": deleted,
@@ -136,9 +139,9 @@ def _put_back(plan: LostWritesPlan, values: Values, output: Output) -> None:
         "too_large": keys_json(result.too_large),
     }
     would = "would be " if values["dry_run"] else ""
-    counted = "keys that would be" if would else "keys"
+    subject = "keys that would be" if would else "keys"
     lines = [
-        Line(f"{counted} put back: {document['put']}; {counted} deleted: {deleted}"),
+        Line(f"{subject} put back: {document['put']}; {subject} deleted: {deleted}"),
         *named_keys(result.without_lease, f"{would}put back without the lease that they had"),
         *named_keys(result.skipped_leased, "skipped because they had or have a lease"),
         *named_keys(changed, "skipped because the cluster has newer changes (see -overwrite)"),

@@ -16,23 +16,23 @@ from etcdmesos.statemachine.strict_yaml import load
 
 LINK = re.compile(r"\[([^]]*)\]\(([^)]*)\)")
 _INDENT = "    "
-_ITEM = re.compile(r"(- |\d+\. )")
+_LIST_ITEM = re.compile(r"(- |\d+\. )")
 
 
 def section(address: str) -> list[str]:
     """Return a line for each paragraph, item and row, or [] if the section does not exist."""
-    page, _, anchor = _current(address.removeprefix("docs/")).partition("#")
+    page, _, anchor = _current_address(address.removeprefix("docs/")).partition("#")
     try:
         lines = _without_fences(read(page).splitlines())
     except OSError:
         return []
-    return list(_paragraphs(_below(lines, anchor), page))
+    return list(_paragraphs(_section_lines(lines, anchor), page))
 
 
 def plain(text: str, page: str = "") -> str:
     """Remove the markup from a text of `page`.  A link becomes the command that prints it."""
 
-    def link(match: re.Match[str]) -> str:
+    def replace_link(match: re.Match[str]) -> str:
         label, target = match.groups()
         if "://" in target:
             return f"{label} ({target})"
@@ -43,7 +43,7 @@ def plain(text: str, page: str = "") -> str:
             return f"{label} (explain {path.removeprefix('docs/')})"
         return f"{label} ({path})"
 
-    return re.sub(r"\*\*|`", "", LINK.sub(link, text)).replace(" <br> ", "; ")
+    return re.sub(r"\*\*|`", "", LINK.sub(replace_link, text)).replace(" <br> ", "; ")
 
 
 @cache
@@ -52,14 +52,14 @@ def read(name: str) -> str:
     return (pkgutil.get_data(docs.__name__, name) or b"").decode()
 
 
-def _current(address: str) -> str:
+def _current_address(address: str) -> str:
     """Translate the address of a page or section that has moved."""
     page, separator, anchor = address.partition("#")
-    return _moved().get(address, _moved().get(page, page) + separator + anchor)
+    return _redirects().get(address, _redirects().get(page, page) + separator + anchor)
 
 
 @cache
-def _moved() -> dict[str, str]:
+def _redirects() -> dict[str, str]:
     return dict(load(read("moved.yaml"), "moved.yaml"))
 
 
@@ -73,16 +73,16 @@ def _without_fences(lines: Iterable[str]) -> Iterator[str]:
             yield _INDENT + line if fenced else line
 
 
-def _below(lines: Iterable[str], anchor: str) -> Iterator[str]:
+def _section_lines(lines: Iterable[str], anchor: str) -> Iterator[str]:
     """Yield the lines under the anchor's heading, or under the title if `anchor` is empty."""
     level = 0
     for line in lines:
-        marks, _, title = line.partition(" ")
-        if marks and not marks.strip("#"):
-            if level and len(marks) <= level:
+        hashes, _, title = line.partition(" ")
+        if hashes and not hashes.strip("#"):
+            if level and len(hashes) <= level:
                 return
             if not level and (not anchor or anchor_of(title) == anchor):
-                level = len(marks)
+                level = len(hashes)
                 continue
         if level:
             yield line
@@ -95,12 +95,14 @@ def anchor_of(title: str) -> str:
 
 
 def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
-    text, in_table = "", False
+    """Yield one plain line for each Markdown paragraph, item, heading, row and line of code."""
+    paragraph = ""
+    in_table = False
     for line in [*lines, ""]:
-        apart = not line or line.startswith(("|", _INDENT, "#")) or _ITEM.match(line)
-        if apart and text:
-            yield plain(text, page)
-            text = ""
+        ends_paragraph = not line or line.startswith(("|", _INDENT, "#")) or _LIST_ITEM.match(line)
+        if ends_paragraph and paragraph:
+            yield plain(paragraph, page)
+            paragraph = ""
         if line.startswith("|"):
             cells = list(filter(None, map(str.strip, re.split(r"(?<!\\)\|", line)[1:-1])))
             if not in_table and cells:
@@ -112,5 +114,5 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
         elif line.startswith("#"):
             yield plain(f"{line.lstrip('# ')}:", page)
         elif line:
-            text = f"{text} {line.strip()}".strip()
+            paragraph = f"{paragraph} {line.strip()}".strip()
         in_table = line.startswith("|")

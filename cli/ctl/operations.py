@@ -32,7 +32,7 @@ def show_dry_run(dry_run: DryRun, output: Output) -> None:
     output.show(dry_run.document, map(Line, dry_run.lines))
 
 
-def _proceeds(
+def _should_proceed(
     client: Client, values: Values, output: Output, dry_run: Callable[[], DryRun], loss: str
 ) -> bool:
     """Handle -dry-run and the confirmation, and return whether to request the operation.
@@ -56,40 +56,43 @@ def uninstall(client: Client, values: Values, output: Output) -> None:
     if must_confirm(values):
         client.connection.require_token()
         loss = f"This stops all members of cluster {values['name']}, and their data is lost."
-        confirm(loss, [_newest_backup(client.get("status"))])
+        confirm(loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.uninstall(values["name"]), output, wait=values["wait"])
 
 
-def _newest_backup(status: Document) -> str:
-    name, newest = status["cluster_name"], (status["backups"] or {}).get("newest")
+def _describe_newest_backup(status: Document) -> str:
+    name = status["cluster_name"]
+    newest = (status["backups"] or {}).get("newest")
     if newest is None:
         return f"the scheduler knows of no backup of cluster {name}"
     return f"the backups of cluster {name} are kept; the newest is {age(newest['taken_at'])} old"
 
 
 def forget(client: Client, values: Values, output: Output) -> None:
-    """Put aside the record of the cluster of this name, which Mesos has removed."""
+    """Archive the record of the named cluster, whose framework Mesos has removed."""
     if must_confirm(values):
         client.connection.require_token()
         loss = (
             f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
             "a new cluster."
         )
-        confirm(loss, [_newest_backup(client.get("status"))])
+        confirm(loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.forget(values["name"]), output)
 
 
 def reseed(client: Client, values: Values, output: Output) -> None:
     """Start a new cluster from a survivor, or show what that would do."""
     loss = "Writes that the new cluster cannot recover are lost, even if they were acknowledged."
-    if _proceeds(client, values, output, lambda: client.dry_run.reseed(values["member"]), loss):
+    if _should_proceed(
+        client, values, output, lambda: client.dry_run.reseed(values["member"]), loss
+    ):
         show_operation(client.reseed(values["member"]), output, wait=values["wait"])
 
 
 def declare_dead(client: Client, values: Values, output: Output) -> None:
     """Declare members dead, or show what that would do."""
     loss = f"Writes that exist only on {', '.join(values['name'])} can be lost."
-    if _proceeds(
+    if _should_proceed(
         client, values, output, lambda: client.dry_run.declare_dead(*values["name"]), loss
     ):
         show_operation(client.declare_dead(*values["name"]), output)
@@ -98,12 +101,14 @@ def declare_dead(client: Client, values: Values, output: Output) -> None:
 def release(client: Client, values: Values, output: Output) -> None:
     """Delete the data of former members, or show what that would do."""
     loss = f"This permanently deletes the data of {', '.join(values['name'])}."
-    if _proceeds(client, values, output, lambda: client.dry_run.release(*values["name"]), loss):
+    if _should_proceed(
+        client, values, output, lambda: client.dry_run.release(*values["name"]), loss
+    ):
         show_operation(client.release(*values["name"]), output)
 
 
 def pause(client: Client, values: Values, output: Output) -> None:
-    """Have the scheduler leave the cluster alone for a while."""
+    """Stop the scheduler from changing the cluster, until the pause ends."""
     operation = client.pause(values["for"], reason=values["reason"])
     show_operation(operation, output, wait=values["wait"])
 
@@ -124,7 +129,7 @@ def replace(client: Client, values: Values, output: Output) -> None:
 
 
 def restart(client: Client, values: Values, output: Output) -> None:
-    """Restart a member on its data."""
+    """Restart a member with its data."""
     show_operation(client.restart(values["name"]), output, wait=values["wait"])
 
 
@@ -165,8 +170,10 @@ def move_out(client: Client, values: Values, output: Output) -> None:
         return
     complain(operation.message)
     command = operation.wait()
-    if first := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
-        complain(f"copy ca.crt to that machine, with the files that this command creates: {first}")
+    if cert_command := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
+        complain(
+            f"copy ca.crt to that machine, with the files that this command creates: {cert_command}"
+        )
     if output.form != "table":
         output.show({"command": command}, [])
         return
@@ -181,10 +188,10 @@ def move_leader(client: Client, values: Values, output: Output) -> None:
 
 def defrag(client: Client, values: Values, output: Output) -> None:
     """Free space in etcd and show the result, or show what that would do."""
-    # If a run is in progress, this command only follows it.
-    follows = must_confirm(values) and (client.get("status")["defrag"] or {}).get("under_way")
+    # If a defragmentation is in progress, this command only waits for it, so it need not ask.
+    skip_prompt = must_confirm(values) and (client.get("status")["defrag"] or {}).get("under_way")
     loss = "This deletes all earlier revisions of every key."
-    if follows or _proceeds(client, values, output, client.dry_run.defrag, loss):
+    if skip_prompt or _should_proceed(client, values, output, client.dry_run.defrag, loss):
         show_operation(client.defrag(), output, wait=True)
 
 

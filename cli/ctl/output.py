@@ -29,19 +29,19 @@ HOME, REST_OF_LINE, REST = "\x1b[H", "\x1b[K", "\x1b[J"
 
 @frozen
 class Line:
-    """One line for people; `colour` of `cli.logs`."""
+    """One line of human-readable output.  `colour` is a constant of `cli.logs`, or empty."""
 
     text: str = ""
     colour: str = ""
     whole: bool = False
-    """Whether only the terminal itself may break it, so that it can be copied and pasted."""
+    """Whether to print the line without wrapping it, so that it can be copied and pasted."""
 
 
 Lines = Iterable[Line]
 
 
 class Output:
-    """Standard output, in the given `form`."""
+    """Prints to standard output in the format `form`: table, json or yaml."""
 
     def __init__(self, form: str, environment: Mapping[str, str]) -> None:
         self.form = form
@@ -51,59 +51,59 @@ class Output:
 
     @property
     def width(self) -> int | None:
-        """Columns of the terminal; None where there is none."""
+        """Return the terminal's width in columns, or None if stdout is not a terminal."""
         return shutil.get_terminal_size().columns if self.is_terminal else None
 
     @property
     def redraws(self) -> bool:
-        """Whether a new state can replace the old one on the screen."""
+        """Return whether new output can replace the old output on the screen."""
         return self.is_terminal and self.form == "table"
 
     def show(self, body: Any, lines: Lines) -> None:
-        """Print `body` as a document, or else the lines."""
+        """Print `lines` if the format is table, and otherwise `body` as JSON or YAML."""
         if self.form == "table":
-            self._print(lines)
+            self._print_lines(lines)
         else:
             say_document(self.form, body)
 
     def follow(self, body: Any, lines: Lines) -> None:
-        """The same for one item of a stream: JSON in one line each, YAML with `---` between."""
+        """Print one item of a stream: a line of JSON, a YAML document after `---`, or `lines`."""
         if self.form == "json":
             print(json.dumps(body), flush=True)
         elif self.form == "yaml":
             print("---")
             say_document(self.form, body)
         else:
-            self._print(lines)
+            self._print_lines(lines)
 
     def note(self, text: str, *, whole: bool = False) -> None:
-        """Print something beside the answer; `whole` as in Line."""
+        """Print a message that is not part of the result.  With JSON or YAML, it goes to stderr."""
         if self.form == "table":
-            self._print([Line(text, whole=whole)])
+            self._print_lines([Line(text, whole=whole)])
         else:
             complain(text)
 
     def redraw(self, lines: Lines) -> None:
         """Replace the content of the terminal by `lines`."""
-        width, left = shutil.get_terminal_size()
+        width, rows_left = shutil.get_terminal_size()
         print(HOME, end="")
-        for line in self._broken(lines):
+        for line in self._wrap_lines(lines):
             rows = max(1, math.ceil(len(line.text) / width))
-            if (left := left - rows) < 1:
+            if (rows_left := rows_left - rows) < 1:
                 break
             print(end=REST_OF_LINE if rows == 1 else REST)
-            self._say(line)
+            self._print_line(line)
         print(end=REST, flush=True)
 
-    def _print(self, lines: Lines) -> None:
-        for line in self._broken(lines):
-            self._say(line)
+    def _print_lines(self, lines: Lines) -> None:
+        for line in self._wrap_lines(lines):
+            self._print_line(line)
 
-    def _say(self, line: Line) -> None:
+    def _print_line(self, line: Line) -> None:
         say(line.text, line.colour if self._coloured else "")
 
-    def _broken(self, lines: Lines) -> list[Line]:
-        """`lines`, none longer than the terminal is wide but those that stay whole."""
+    def _wrap_lines(self, lines: Lines) -> list[Line]:
+        """Return `lines` wrapped to the terminal's width, or unchanged without a terminal."""
         width = self.width
         if width is None:
             return list(lines)
@@ -111,7 +111,7 @@ class Output:
 
 
 def wrapped(line: Line, width: int) -> list[str]:
-    """The rows that `line` takes on a terminal."""
+    """Return the printable text of `line`, wrapped to `width` unless it is marked `no_wrap`."""
     text = printable(line.text)
     if line.whole:
         return [text]
@@ -119,20 +119,22 @@ def wrapped(line: Line, width: int) -> list[str]:
 
 
 def age(since: str, now: datetime | None = None) -> str:
-    """The time since an ISO 8601 timestamp, as in 45s, 1h30m or 3d."""
+    """Return the time since an ISO 8601 timestamp, such as 45s, 1h30m or 3d."""
     return duration(((now or datetime.now(UTC)) - datetime.fromisoformat(since)).total_seconds())
 
 
 def for_pasting(command: str) -> list[str]:
-    """`command` with one option a line, for a terminal."""
-    program, *options = (shlex.quote(word) for word in shlex.split(command))
-    *begun, last = (program, *(f"  {option}" for option in options))
-    return [*(f"{line} \\" for line in begun), last]
+    """Split a shell command into one line per option, continued with backslashes."""
+    program, *options = (shlex.quote(argument) for argument in shlex.split(command))
+    *continued, last = (program, *(f"  {option}" for option in options))
+    return [*(f"{line} \\" for line in continued), last]
 
 
 def say_document(form: str, body: Any) -> None:
-    """`body` as JSON or YAML over several lines; only in ASCII, so no control characters reach the
-    terminal."""
+    """Print `body` as indented JSON or YAML.
+
+    The text is escaped to ASCII, so that no control characters reach the terminal.
+    """
     if form == "json":
         print(json.dumps(body, indent=2), flush=True)
     else:

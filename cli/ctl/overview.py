@@ -32,42 +32,45 @@ MEMBERS = {
     "AGE": "age",
 }
 SCREEN = (80, 24)
-"""Columns and rows."""
+"""The columns and rows of the standard terminal that the status should fit on."""
 MAX_PROXY_LINES = 3
 """Without -verbose, more proxies than this share one line."""
 _COLOURS = {"healthy": GREEN, "down": RED}
-_SHOWN_ABOVE = ("no_quorum", "data_loss", "closed")
-"""Findings that the first lines state."""
-_OF_SURVIVORS = ("no_leader", "diverging_leaders", "stuck_commit_index")
+_FINDINGS_IN_SUMMARY = ("no_quorum", "data_loss", "closed")
+"""Findings that the summary already states, and that the list of problems omits."""
+_SECONDARY_FINDINGS = ("no_leader", "diverging_leaders", "stuck_commit_index")
 """Findings that usually follow from others, and so come last."""
 
 
 def overview(status: Status, now: datetime, width: int | None, *, verbose: bool) -> list[Line]:
-    """All lines.  On a terminal, the problems that would not fit on a screen need `verbose`."""
-    top = [*summary(status, now), *_external(status.get("outside"), width)]
+    """Return all lines of the status.
+
+    On a terminal, problems that do not fit on one screen are omitted unless `verbose` is set.
+    """
+    top = [*summary(status, now), *_external_member_lines(status.get("outside"), width)]
     members = [Line(), *member_table(status, MEMBERS, now, width)] if status["members"] else []
     facts = [
-        *_backups(status, now),
-        *_security(status),
-        *_schedulers(status),
-        *(_internals(status, now) if verbose else ()),
+        *_backup_facts(status, now),
+        *_security_facts(status),
+        *_scheduler_facts(status),
+        *(_verbose_facts(status, now) if verbose else ()),
     ]
     bottom = [*members, Line(), *_labelled(facts)]
-    problems = list(_problems(status, now))
-    proxies = _labelled(_proxies(status, verbose=verbose))
-    advice = _mark_gone(status)
+    problems = list(_problem_lines(status, now))
+    proxies = _labelled(_proxy_facts(status, verbose=verbose))
+    advice = _mark_gone_advice(status)
     if not verbose:
-        free_rows = math.inf if width is None else SCREEN[1] - 2 - _rows([*top, *bottom])
-        if advice and _rows([*advice, *_fitting(problems, 0)]) > free_rows:
+        free_rows = math.inf if width is None else SCREEN[1] - 2 - _row_count([*top, *bottom])
+        if advice and _row_count([*advice, *_truncate_to_rows(problems, 0)]) > free_rows:
             advice = [Line("If the silent machines are off, status -v shows how to skip the wait.")]
-        free_rows -= _rows(advice)
-        if len(proxies) > MAX_PROXY_LINES or _rows([*problems, *proxies]) > free_rows:
+        free_rows -= _row_count(advice)
+        if len(proxies) > MAX_PROXY_LINES or _row_count([*problems, *proxies]) > free_rows:
             proxies = _labelled(_proxy_summary(status))
-        problems = _fitting(problems, free_rows - _rows(proxies))
+        problems = _truncate_to_rows(problems, free_rows - _row_count(proxies))
     return [*top, *advice, *([Line(), *problems] if problems else []), *bottom, *proxies]
 
 
-def _mark_gone(status: Status) -> list[Line]:
+def _mark_gone_advice(status: Status) -> list[Line]:
     """Return the commands that mark lost agents as gone, after their warning."""
     advice = status.get("mark_gone")
     if advice is None:
@@ -81,32 +84,36 @@ def _labelled(facts: Iterable[tuple[str, str]]) -> list[Line]:
 
 
 def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
-    """The verdict, what happens next, and a possible loss of data.  Without `now`, times are
-    absolute, so that the lines change only when something happens."""
+    """Yield the verdict, the next step, and a warning about any data loss.
+
+    Without `now`, times are absolute, so that the lines change only when something happens.
+    """
     if "verdict" not in status:
         yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
         yield from [Line(describe_current_step(status["under_way"]))] if status["under_way"] else []
         return
     yield _headline(status, now)
-    if (following := status["next"]) is not None:
-        yield Line(f"{_when(following['at'], now)}: {following['text']}")
+    if (next_step := status["next"]) is not None:
+        yield Line(f"{_next_step_label(next_step['at'], now)}: {next_step['text']}")
     if (loss := status["data_loss"]) is not None:
         yield Line(f"WARNING: {loss['text']}", RED)
 
 
 def changes(status: Status, now: datetime) -> Iterator[Line]:
-    """The status without the figures that always change."""
+    """Yield the status without the figures that change constantly, such as ages and sizes."""
     yield from summary(status)
-    yield from _mark_gone(status)
-    yield from _problems(status, now)
-    for row in (_row(status, member, now) for member in status["members"]):
-        about = ", ".join(filter(None, (row["role"], row["state"])))
-        yield Line(f"{row['name']} on {row['hostname']}: {about}")
-    yield from (Line(f"{role}: {text}") for role, text in _schedulers(status))
+    yield from _mark_gone_advice(status)
+    yield from _problem_lines(status, now)
+    for row in (_member_row(status, member, now) for member in status["members"]):
+        description = ", ".join(filter(None, (row["role"], row["state"])))
+        yield Line(f"{row['name']} on {row['hostname']}: {description}")
+    yield from (Line(f"{role}: {text}") for role, text in _scheduler_facts(status))
 
 
 def _headline(status: Status, now: datetime | None) -> Line:
-    verdict, since = status["verdict"], ""
+    """Return the first line: the cluster's name, its verdict, and since when that applies."""
+    verdict = status["verdict"]
+    since = ""
     if verdict["since"] and now is not None:
         today = verdict["since"].startswith(now.date().isoformat())
         day, _, time = verdict["since"].partition("T")
@@ -116,72 +123,77 @@ def _headline(status: Status, now: datetime | None) -> Line:
     return Line(text, YELLOW if colour == GREEN and status["findings"] else colour)
 
 
-def _when(at: str, now: datetime | None) -> str:
-    if not at:
+def _next_step_label(due_at: str, now: datetime | None) -> str:
+    if not due_at:
         return "Now"
     if now is None:
-        return f"Next, at {at}"
-    left = (datetime.fromisoformat(at) - now).total_seconds()
-    return f"Next, in {duration(left)}" if left >= 1 else "Next, any moment"
+        return f"Next, at {due_at}"
+    seconds_left = (datetime.fromisoformat(due_at) - now).total_seconds()
+    return f"Next, in {duration(seconds_left)}" if seconds_left >= 1 else "Next, any moment"
 
 
-def _problems(status: Status, now: datetime) -> Iterator[Line]:
+def _problem_lines(status: Status, now: datetime) -> Iterator[Line]:
     if status["role"] != LEADER:
         yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
     yield from map(Line, (status.get("next") or {}).get("details", ()))
-    for finding in sorted(status["findings"], key=lambda one: one["name"] in _OF_SURVIVORS):
-        if finding["name"] not in _SHOWN_ABOVE or finding["reason"] == "closing_alarm_left":
+    for finding in sorted(status["findings"], key=lambda item: item["name"] in _SECONDARY_FINDINGS):
+        if finding["name"] not in _FINDINGS_IN_SUMMARY or finding["reason"] == "closing_alarm_left":
             yield Line(f"{finding['name']}: {finding['text']}", YELLOW)
     for leftover in status.get("leftovers", ()):
         if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
             yield Line(leftover["text"])
-    yield from (Line(one["text"]) for one in status["restores"][-1:] if _recent(one, now))
+    yield from (
+        Line(restore["text"]) for restore in status["restores"][-1:] if _is_recent(restore, now)
+    )
     for standby in status.get("schedulers", ()):
         if differences := "; ".join(item["text"] for item in standby["differences"]):
             yield Line(f"the standby on {_scheduler_name(standby)} {differences}", YELLOW)
 
 
-def _recent(restore: Mapping[str, Any], now: datetime) -> bool:
-    """For a day, operators need to know what a restore has dropped, and how to undo it."""
+def _is_recent(restore: Mapping[str, Any], now: datetime) -> bool:
+    """Return whether the restore happened within the last day.
+
+    For that long, the status shows what the restore has dropped, and how to undo it.
+    """
     return now - datetime.fromisoformat(restore["at"]) < timedelta(days=1)
 
 
-def _fitting(lines: list[Line], rows: float) -> list[Line]:
-    """As many of `lines` as fit into `rows`, and at least the first."""
-    if _rows(lines) <= rows or len(lines) < 2:
+def _truncate_to_rows(lines: list[Line], rows: float) -> list[Line]:
+    """Return the lines that fit into `rows`, at least one, and a count of any omitted lines."""
+    if _row_count(lines) <= rows or len(lines) < 2:
         return lines
-    count = max((n for n in range(1, len(lines)) if _rows(lines[:n]) < rows), default=1)
+    count = max((n for n in range(1, len(lines)) if _row_count(lines[:n]) < rows), default=1)
     return [*lines[:count], Line(f"... and {len(lines) - count} more: run status -v")]
 
 
-def _rows(lines: list[Line]) -> int:
+def _row_count(lines: list[Line]) -> int:
     """Return how many rows `lines` take, including those that the terminal breaks itself."""
     rows = (row for line in lines for row in wrapped(line, SCREEN[0]))
     return sum(max(1, math.ceil(len(row) / SCREEN[0])) for row in rows)
 
 
-def _external(outside: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:
-    """The external member to start, and those that may be stopped."""
-    if outside is None:
+def _external_member_lines(external: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:
+    """Yield the command that starts an external member, and the members that may be stopped."""
+    if external is None:
         return
-    if outside["start"] and width is None:
-        yield Line(f"start it with: {outside['start']}", YELLOW)
-    elif outside["start"]:
+    if external["start"] and width is None:
+        yield Line(f"start it with: {external['start']}", YELLOW)
+    elif external["start"]:
         yield Line("start it with:", YELLOW)
-        yield from (Line(part, whole=True) for part in for_pasting(outside["start"]))
-    for one in outside["may_be_stopped"]:
-        at = f" at {one['client_url']}" if one["client_url"] else ""
-        yield Line(f"{one['name']}{at} has left the cluster, and may be stopped")
+        yield from (Line(part, whole=True) for part in for_pasting(external["start"]))
+    for member in external["may_be_stopped"]:
+        location = f" at {member['client_url']}" if member["client_url"] else ""
+        yield Line(f"{member['name']}{location} has left the cluster, and may be stopped")
 
 
-def _backups(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
+def _backup_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     backups = status["backups"]
     if backups is None:
         yield "Backups", "off (set -backup-url)"
         return
     if (newest := backups["newest"]) is not None:
-        old = age(newest["taken_at"], now)
-        yield "Backups", f"the newest is {old} old, at revision {newest['revision']}"
+        backup_age = age(newest["taken_at"], now)
+        yield "Backups", f"the newest is {backup_age} old, at revision {newest['revision']}"
     else:
         yield "Backups", "not listed yet" if backups["count"] is None else "none yet"
     if (log := backups.get("change_log")) and log["windows"]:
@@ -192,26 +204,26 @@ def _backups(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
             yield "Change log", f"the last {duration(seconds)} of writes are not stored yet"
 
 
-def _security(status: Status) -> Iterator[tuple[str, str]]:
+def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
     if (security := status.get("security")) is not None:
         tls = security["tls"].replace("partial", "not enforced")
-        users = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
-        yield "Security", f"TLS {tls}, authentication {users}"
+        authentication = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
+        yield "Security", f"TLS {tls}, authentication {authentication}"
 
 
-def _schedulers(status: Status) -> Iterator[tuple[str, str]]:
+def _scheduler_facts(status: Status) -> Iterator[tuple[str, str]]:
     schedulers = status.get("schedulers", ())
     for scheduler in schedulers:
         text = f"{_scheduler_name(scheduler)}, version {scheduler['version'] or 'unknown'}"
-        alone = "; no standby" if len(schedulers) == 1 else ""
-        yield "Scheduler" if scheduler["active"] else "Standby", text + alone
+        standby_note = "; no standby" if len(schedulers) == 1 else ""
+        yield "Scheduler" if scheduler["active"] else "Standby", text + standby_note
 
 
 def _scheduler_name(scheduler: Mapping[str, Any]) -> str:
     return f"{scheduler['host']} ({scheduler['admin']})"
 
 
-def _proxies(status: Status, *, verbose: bool) -> Iterator[tuple[str, str]]:
+def _proxy_facts(status: Status, *, verbose: bool) -> Iterator[tuple[str, str]]:
     for proxy in status.get("proxies", ()):
         name = f"{proxy['host']} ({proxy['address']})"
         listen = f", listens on {proxy['listen']}" if verbose else ""
@@ -233,7 +245,7 @@ def _proxy_summary(status: Status) -> Iterator[tuple[str, str]]:
         yield "Proxies", f"{len(proxies)}{expiry}; status -v lists them"
 
 
-def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
+def _verbose_facts(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     yield "Phase", f"{status['phase']} since {status['phase_since']}"
     yield (
         "Cluster",
@@ -245,45 +257,48 @@ def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     yield "Role", f"{status['role']}, epoch {status['epoch']}"
     master = status["master"] or "no Mesos master"
     yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
-    yield from (("Reseed", one["text"]) for one in status["reseeds"][-1:])
+    yield from (("Reseed", reseed["text"]) for reseed in status["reseeds"][-1:])
     yield from (
-        ("Restore", one["text"]) for one in status["restores"][-1:] if not _recent(one, now)
+        ("Restore", restore["text"])
+        for restore in status["restores"][-1:]
+        if not _is_recent(restore, now)
     )
 
 
 def member_table(
     status: Status, columns: Mapping[str, str], now: datetime, width: int | None
 ) -> list[Line]:
-    """One row for each member.  Those with a finding stand out."""
-    rows = [_row(status, member, now) for member in status["members"]]
-    head, *others = table(rows, columns, width).split("\n")
-    troubled = {finding["member"] for finding in status["findings"]}
-    colours = [YELLOW if row["name"] in troubled else "" for row in rows]
-    return [Line(head, BOLD), *map(Line, others, colours)]
+    """Return a table with one row for each member.  Members with a finding are yellow."""
+    rows = [_member_row(status, member, now) for member in status["members"]]
+    header, *row_texts = table(rows, columns, width).split("\n")
+    with_findings = {finding["member"] for finding in status["findings"]}
+    colours = [YELLOW if row["name"] in with_findings else "" for row in rows]
+    return [Line(header, BOLD), *map(Line, row_texts, colours)]
 
 
-def _row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, Any]:
+def _member_row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, Any]:
     return {
         **member,
         "role": "leader" if member["leader"] else member["role"],
-        "state": _state(status, member) if status["role"] == LEADER else "",
+        "state": _member_state(status, member) if status["role"] == LEADER else "",
         "db": None if member["db_size"] is None else size(member["db_size"]),
         "age": member["launched_at"] and age(member["launched_at"], now),
     }
 
 
-def _state(status: Status, member: Mapping[str, Any]) -> str:
+def _member_state(status: Status, member: Mapping[str, Any]) -> str:
+    """Return the text of the member's STATE column."""
     if member["serving"]:
         return "serving"
     if status["phase"] == "uninstalling":
         external = (status.get("outside") or {"members": ()})["members"]
         return "outside" if member["name"] in external else "ending"
-    found = (f["name"] for f in status["findings"] if f["member"] == member["name"])
-    return str(next(found, "restarting" if member["renewal"] else member["step"]))
+    finding_names = (f["name"] for f in status["findings"] if f["member"] == member["name"])
+    return str(next(finding_names, "restarting" if member["renewal"] else member["step"]))
 
 
 def size(count: float) -> str:
-    """Bytes, as people read them."""
+    """Format a number of bytes in B, KiB, MiB or GiB."""
     for unit in ("B", "KiB", "MiB"):
         if count < 1024:
             return f"{count:.0f} {unit}"

@@ -39,7 +39,7 @@ READING_FLAGS = f.group(
     _flag("seconds", f.duration, "timeout for reading a backup"),
     _flag("work-dir", f.text, "directory to restore in", unset="a temporary directory"),
 )  # fmt: skip
-"""For commands that read a backup on this machine."""
+"""The flags of the commands that read a backup on this machine."""
 
 
 def repository_config(config_class: type[Config], client: Client, values: Values) -> Config:
@@ -53,17 +53,18 @@ def repository_config(config_class: type[Config], client: Client, values: Values
     if url is None:
         return config
     source = values.get("source", "")
-    if "backup-credentials-file" in values["from_file"] and _is_elsewhere(source, url):
+    if "backup-credentials-file" in values["from_file"] and _is_on_other_server(source, url):
         config = evolve(config, backup_credentials_file="")  # never sent to another host
     return evolve(config, backup_url="") if _scheduler_uses(client, url, config) else config
 
 
-def _is_elsewhere(source: str, url: TargetUrl) -> bool:
+def _is_on_other_server(source: str, url: TargetUrl) -> bool:
     is_remote = "://" in source and not source.startswith("file:")
     return is_remote and not url.same_place(TargetUrl.parse(source.rpartition("/")[0]))
 
 
 def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) -> bool:
+    """Return whether the scheduler responds, and stores this cluster's backups at `url`."""
     try:
         status = client.get("status")
     except (NoAnswer, Refused) as error:
@@ -82,17 +83,17 @@ def with_advice(values: Values) -> Iterator[None]:
     except NoBackup as error:
         if error.last_revision is None:
             raise
-        command = _repeated(values, error.last_revision)
+        command = _command_with_revision(values, error.last_revision)
         raise NoBackup(f"{error}; to use that moment, run: {command}") from None
 
 
-def _repeated(values: Values, revision: int) -> str:
-    """The command that is running, with -at=`revision`."""
-    words: list[str] = []
+def _command_with_revision(values: Values, revision: int) -> str:
+    """Return the current command line, with its -at flag set to `revision`."""
+    kept: list[str] = []
     arguments = iter(values["arguments"])
-    for word in arguments:
-        if word in ("-at", "--at"):
+    for argument in arguments:
+        if argument in ("-at", "--at"):
             next(arguments, None)
-        elif not word.startswith(("-at=", "--at=")):
-            words.append(word)
-    return shlex.join([PROGRAM, *words, f"-at={revision}"])
+        elif not argument.startswith(("-at=", "--at=")):
+            kept.append(argument)
+    return shlex.join([PROGRAM, *kept, f"-at={revision}"])

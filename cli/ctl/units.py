@@ -38,15 +38,16 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
 
 def _services(folder: Path) -> Iterator[Service]:
     if os.path.exists(path := folder / "scheduler.yaml"):
-        values, texts = _read(scheduler_flags.FLAGS, path)
+        values, texts = _read_config(scheduler_flags.FLAGS, path)
         with values.locating_errors():
             yield Service.of_scheduler(folder, f.to_config(SchedulerConfig, values), texts)
     if os.path.exists(path := folder / "proxy.yaml"):
-        values, texts = _read(proxy_flags.FLAGS, path)
+        values, texts = _read_config(proxy_flags.FLAGS, path)
         yield Service.of_proxy(folder, values["cluster_name"], texts)
 
 
-def _read(flags: Sequence[f.Flag], path: Path) -> tuple[FlagValues, FlagTexts]:
+def _read_config(flags: Sequence[f.Flag], path: Path) -> tuple[FlagValues, FlagTexts]:
+    """Return the settings in the file at `path`, both parsed and as text."""
     settings = config_file.read(flags, str(path))
     texts = {
         name: setting.texts[0] if len(setting.texts) == 1 else setting.texts

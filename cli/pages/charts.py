@@ -40,15 +40,15 @@ FUNCTIONS: Mapping[str, Mapping[str, Callable[..., Any]]] = {
 
 def page(path: Path) -> str:
     definition = parse(path.read_text(encoding="utf-8"), str(path))
-    return "\n".join([markdown(definition), *_files(definition)])
+    return "\n".join([markdown(definition), *_source_files_section(definition)])
 
 
-def _files(definition: Definition) -> Iterator[str]:
+def _source_files_section(definition: Definition) -> Iterator[str]:
     """Yield the section that links the chart's conditions and actions to their source files."""
-    named = {name for row in definition.transitions for name in (*row.conditions, *row.before)}
+    used = {name for row in definition.transitions for name in (*row.conditions, *row.before)}
     files = defaultdict(list)
     for name, function in FUNCTIONS.get(definition.name, {}).items():
-        if name in named:
+        if name in used:
             files[f"{function.__module__.replace('.', '/')}.py"].append(f"`{name}`")
     if files:
         yield from ("## Source files", "", "| file | conditions and actions |", "|---|---|")

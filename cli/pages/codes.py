@@ -35,7 +35,8 @@ under `about`.  The key is the placeholder's name, with these exceptions:
 
 
 def page() -> str:
-    advice, topics = read_advice(), _topics()
+    advice = read_advice()
+    topics = _codes_by_topic()
     contents = " ·\n".join(map(md.link, ("Findings", *topics, "Placeholders")))
     findings = (
         (md.code_list(finding.names), _relink(finding.means), _relink(finding.do))
@@ -49,13 +50,17 @@ def page() -> str:
         contents,
         "## Findings",
         md.table(("finding", "meaning", "what to do"), findings),
-        *(block for title, codes in topics.items() for block in _topic(title, codes, advice)),
+        *(
+            block
+            for title, codes in topics.items()
+            for block in _topic_section(title, codes, advice)
+        ),
         PLACEHOLDERS,
         md.table(("placeholder", "key"), dict.fromkeys(keys)),
     )
 
 
-def _topics() -> dict[str, list[Code]]:
+def _codes_by_topic() -> dict[str, list[Code]]:
     """Group the codes by the comment above them."""
     _, *parts = re.split(r"\n\n    # (.+)", inspect.getsource(Code))
     return {
@@ -64,12 +69,12 @@ def _topics() -> dict[str, list[Code]]:
     }
 
 
-def _topic(title: str, codes: Sequence[Code], advice: Advice) -> Iterator[str]:
+def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterator[str]:
     """Yield one section.  Reasons with the same advice share a row."""
     by_action = defaultdict(list)
     for code in codes:
         message = advice.message(code, "*{}*".format, optional_parts=False)
-        by_action[_action(code, advice)].append(f"`{code}`: {message}")
+        by_action[_action_cell(code, advice)].append(f"`{code}`: {message}")
     others = by_action.pop("", [])
     rows = [(" <br> ".join(entries), action) for action, entries in by_action.items()]
     yield f"## {title}"
@@ -77,7 +82,7 @@ def _topic(title: str, codes: Sequence[Code], advice: Advice) -> Iterator[str]:
     yield "\n".join(f"- {entry}" for entry in others)
 
 
-def _action(code: Code, advice: Advice) -> str:
+def _action_cell(code: Code, advice: Advice) -> str:
     if finding := advice.finding_of(code):
         return f"See {md.link('Findings', md.code_list(finding.names))}"
     return _relink(advice.action(code))

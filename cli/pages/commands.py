@@ -22,7 +22,7 @@ A flag that several programs or commands share is described once, and the others
 [TIME, SIZE or MOMENT](configuration.md#values).  `-help` prints the flags in the terminal, and
 `-version` prints the version.
 """
-_SCHEDULER_FLAGS = f"It also accepts all flags of {md.link(scheduler_flags.PROGRAM)}"
+_ACCEPTS_SCHEDULER_FLAGS = f"It also accepts all flags of {md.link(scheduler_flags.PROGRAM)}"
 
 
 def page() -> str:
@@ -32,19 +32,20 @@ def page() -> str:
     for name, summary, flags in PROGRAMS:
         required = "".join(f"  `-{flag.name}` is **required**." for flag in flags if flag.required)
         blocks += [f"## {name}", f"{summary[0].upper()}{summary[1:]}.{required}"]
-        blocks += _flags(name, flags, tables)
+        blocks += _flag_blocks(name, flags, tables)
         if name == ctl.PROGRAM:
-            blocks += _commands(tables)
+            blocks += _ctl_command_blocks(tables)
         if name == local.PROGRAM:
             exceptions = md.code_list(f"-{flag}" for flag in local.NOT_PASSED_ON)
-            blocks.append(md.paragraph(f"{_SCHEDULER_FLAGS} except {exceptions}."))
+            blocks.append(md.paragraph(f"{_ACCEPTS_SCHEDULER_FLAGS} except {exceptions}."))
         if name == sim.PROGRAM:
             report = "[what that configuration survives](../library/survival.md)"
-            blocks.append(md.paragraph(f"{_SCHEDULER_FLAGS}, and then reports {report}."))
+            blocks.append(md.paragraph(f"{_ACCEPTS_SCHEDULER_FLAGS}, and then reports {report}."))
     return md.document(*blocks)
 
 
-def _flags(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Iterator[str]:
+def _flag_blocks(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Iterator[str]:
+    """Yield tables of the flags that are new on the page, and links to the others."""
     visible = _visible(flags)
     links = tables.links(visible)
     yield tables.table(heading, (flag for flag in visible if not flag.group))
@@ -53,19 +54,19 @@ def _flags(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Iterator[
     yield from tables.groups(visible)
 
 
-def _commands(tables: FlagTables) -> Iterator[str]:
+def _ctl_command_blocks(tables: FlagTables) -> Iterator[str]:
     yield "Every command accepts the flags above."
     yield ctl.EXIT_STATUSES
-    for task, commands in ctl.TASKS.items():
-        yield f"### {task}"
+    for title, commands in ctl.TASKS.items():
+        yield f"### {title}"
         yield md.table(("command", "what it does"), map(_command_row, commands))
     yield from tables.groups(_visible(flag for c in ctl.COMMANDS for flag in c.own_flags()))
     for command in ctl.COMMANDS:
         if flags := command.own_flags():
             yield f"### {_heading(command)}"
-            yield from _flags(_heading(command), flags, tables)
+            yield from _flag_blocks(_heading(command), flags, tables)
             if any(flag.hidden for flag in flags):
-                yield f"{_SCHEDULER_FLAGS}."
+                yield f"{_ACCEPTS_SCHEDULER_FLAGS}."
             if command.name == "check":
                 yield "For a proxy, it accepts all flags of [etcd-mesos-proxy](#etcd-mesos-proxy)."
 

@@ -67,6 +67,7 @@ def help_as_markdown(text: str) -> str:
 
 
 def _row(flag: Flag) -> tuple[str, ...]:
+    """Return the flag's cells: its usage, default and description."""
     usage = f"-{flag.short}, -{flag.name}" if flag.short else f"-{flag.name}"
     description = help_as_markdown(flag.help + ("; can be repeated" if flag.repeatable else ""))
     if flag.kind is boolean and not flag.default:

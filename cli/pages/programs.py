@@ -23,18 +23,20 @@ PROGRAMS: tuple[tuple[str, str, Sequence[Flag]], ...] = (
 
 
 def flag_names() -> str:
-    """Return the module that tells each program which flags the others have."""
-    of_commands = (command.own_flags() for command in ctl.COMMANDS)
-    groups = (*(flags for _, _, flags in PROGRAMS), *of_commands)
+    """Return the source of cli/flag_names.py, which lists the flags of all programs."""
+    command_flags = (command.own_flags() for command in ctl.COMMANDS)
+    groups = (*(flags for _, _, flags in PROGRAMS), *command_flags)
     names = {flag.name for flags in groups for flag in flags if not flag.without_effect}
     # The token has a variable, but no flag.
     lines = [f'    "{name}",' for name in sorted({*names, "token"})]
-    head = [
-        '"""Made from the flags of all programs by `make statecharts`."""',
+    header = [
+        '"""Generated from the flags of all programs by `make statecharts`."""',
         "",
         "from __future__ import annotations",
         "",
-        "OF_ANY_PROGRAM = (",
+        "ALL_FLAG_NAMES = (",
     ]
-    about = '"""One file of variables may be meant for several programs."""'
-    return "\n".join([*head, *lines, ")", about, ""])
+    docstring = (
+        '"""The flags of all programs, because several programs may share one file of variables."""'
+    )
+    return "\n".join([*header, *lines, ")", docstring, ""])
