@@ -60,13 +60,13 @@ class LogWatch:
         """Revisions and keys from a member with another history.  No scheduler can know that when
         it stores them, but they must not be restored once the member is found."""
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
-        """By cluster and revision, the key that was written."""
+        """The written keys, by cluster and revision."""
         self._first_revision: dict[str, int] = {}
         """The first revision of each cluster."""
         self._committed_at: dict[str, float] = {}
         self._late: set[str] = set()
         self._delivered: dict[str, float] = {}
-        """By key, when a watch last handed it to a scheduler."""
+        """The time at which a watch last delivered each key to a scheduler."""
         self._only_in_memory: dict[str, int] = {}
         """The delivered keys that no segment has yet, each with that scheduler's process."""
         self._disturbed_at = 0.0

@@ -102,7 +102,7 @@ class Observer:
         """The token with which each cluster began.  A member's options have another token if it is
         a restarted seed, or if it was launched from a rebuilt record."""
         self._committed_writes: dict[str, f.WriteAcknowledged] = {}
-        """By key, which cluster has committed its write, and where in the log."""
+        """The cluster and the raft index of each committed write, by key."""
         world.etcd.on_applied = self._on_entry_applied
         world.etcd.on_event = self._on_etcd_event
         world.etcd.on_elected = self._on_leader_elected

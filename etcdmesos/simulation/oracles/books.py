@@ -90,13 +90,13 @@ class Books:
     forgotten_generations: set[int] = field(factory=set)
     """The same for the generations of reseeds and restores."""
     renumbered: dict[int, int] = field(factory=dict)
-    """By the generation of a rebuilt record, the generation in which its cluster began."""
+    """The generation in which a cluster began, by the generation of its rebuilt record."""
     generation_of_cluster: dict[str, int] = field(factory=dict)
-    """By cluster ID, the generation in which it began."""
+    """The generation in which each cluster began, by cluster ID."""
     framework_id: str = ""
     """The framework that the fields in `lost_saves.PER_FRAMEWORK` describe."""
     other_frameworks: dict[str, dict[str, Any]] = field(factory=dict)
-    """By framework ID, the values of those fields for frameworks whose record was lost."""
+    """The values of those fields for each framework whose record was lost, by its ID."""
     most_members: int = 0
     """The highest `member_limit` of any saved record.  A request may reach etcd much later."""
     writer: int = 0
@@ -123,7 +123,7 @@ class Books:
     left: set[str] = field(factory=set)
     """The names of members that have left the saved record."""
     last_members: dict[str, set[str]] = field(factory=dict)
-    """By cluster ID, the members that left only because a reseed or restore replaced it."""
+    """The members that left only because a reseed or restore replaced their cluster, by its ID."""
     running: dict[str, Running] = field(factory=dict)
     """etcd processes by executor."""
     started: set[str] = field(factory=set)
@@ -143,7 +143,7 @@ class Books:
     aside: dict[str, object] = field(factory=dict)
     """The contents of the data directories that were set aside, by "host:path"."""
     certified_by: dict[str, int] = field(factory=dict)
-    """By executor, the highest epoch that has sent it a certificate."""
+    """The highest epoch in which each executor was sent a certificate."""
     data: DataBooks = field(factory=DataBooks)
     damage: DamageBooks = field(factory=DamageBooks)
     backups: BackupBooks = field(factory=BackupBooks)

@@ -29,9 +29,11 @@ class DamageBooks:
     spread: set[str] = field(factory=set)
     """Clusters in which a majority of the voters has had the same wrong values."""
     at_comparison: dict[int, set[str]] = field(factory=dict)
-    """By scheduler process, `ever_damaged` at its last comparison, if CORRUPT was raised then."""
+    """A copy of `ever_damaged` from each scheduler's last comparison, if CORRUPT was
+    raised.
+    """
     hashes: dict[int, Mapping[str, DataHash]] = field(factory=dict)
-    """By scheduler process and member name, the last answer with more than one hash."""
+    """The hashes from each scheduler's last comparison of several members, by member name."""
     marked: dict[str, str] = field(factory=dict)
     """The names of the members that were saved as corrupt, by ID."""
     marked_before_upload: set[str] = field(factory=set)

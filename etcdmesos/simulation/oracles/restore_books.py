@@ -60,7 +60,7 @@ class RestoreBooks:
     later_flags: set[Source] = field(factory=set)
     """The operator has restarted the schedulers with these values of -restore-from."""
     asked_over_living: dict[int, int] = field(factory=dict)
-    """By scheduler process, the highest acknowledged revision at its last rollback request."""
+    """The highest acknowledged revision at each scheduler's last rollback request."""
     set_back: set[int] = field(factory=set)
     """The generations that were made from a backup while old members were still running."""
     lost: tuple[Member, ...] = ()
@@ -70,7 +70,7 @@ class RestoreBooks:
     restored: dict[int, DataRestored] = field(factory=dict)
     """The snapshot that an executor really restored for each generation."""
     grown: dict[int, Grown] = field(factory=dict)
-    """By generation, clusters that did not begin empty."""
+    """The ancestry of each generation that did not start empty."""
     in_force: set[int] = field(factory=set)
     """The generations that have been current at some time."""
 
@@ -139,7 +139,7 @@ class BackupBooks:
     kept: set[str] = field(factory=set)
     """The names of the backups that upload an existing snapshot from a sandbox."""
     under_way: dict[int, str] = field(factory=dict)
-    """By scheduler process, the requested backup that is neither verified nor abandoned."""
+    """The backup that each scheduler has requested, and neither verified nor abandoned."""
     survivors: set[str] = field(factory=set)
     """The names of the verified backups that are marked as taken without a quorum."""
 
@@ -168,11 +168,11 @@ class LogBooks:
     """The history of the change log."""
 
     empty_at: dict[str, list[float]] = field(factory=dict)
-    """By backup, when segments without a write arrived in its folder."""
+    """The times at which empty segments arrived in each backup's folder."""
     backed_up_at: list[float] = field(factory=list)
     forced_open: bool = False
     built: dict[str, MomentBuilt] = field(factory=dict)
-    """By SHA-256, the snapshots that were made for restores."""
+    """The snapshots that were built for restores, by SHA-256."""
 
 
 def is_regular(backup: Manifest) -> bool:
