@@ -1,8 +1,7 @@
-"""Members that run outside: a cluster that somebody else began, to be taken in; and those to which
-ours is let go.
+"""External members, which run outside Mesos: a cluster to adopt, or the targets of a move-out.
 
-Each has a machine of its own, and a supervisor there, which starts it again whatever it ended of.
-Nobody here obeys a scheduler.
+Each has its own machine, with a supervisor that restarts it after every exit.  No scheduler
+controls them.
 """
 
 from __future__ import annotations
@@ -25,12 +24,13 @@ if TYPE_CHECKING:
 
 __all__ = ["Outsiders"]
 
-PEERS, CLIENTS = 2380, 2379
+PEERS = 2380
+CLIENTS = 2379
 RESTART_WITHIN = (1.0, 5.0)
-"""Seconds until the next start; each of the first ones adds as much."""
+"""The range of the first restart delay.  It is multiplied by the number of restarts."""
 PATIENT = 10
 LOOKS_EVERY = 1.0
-"""Seconds between two looks of the operator whether a member may be started."""
+"""The interval at which the operator checks whether a new member may be started."""
 TOKEN = "somebody-elses"  # noqa: S105 (of a cluster)
 
 
@@ -40,21 +40,20 @@ class _Member:
     process: EtcdProcess | None = None
     starts: int = 0
     over: bool = False
-    """Whether it was ended for good."""
     had_data: bool = False
 
 
 class Outsiders:
-    """All members outside of one world."""
+    """All external members of one simulation."""
 
     def __init__(self, world: World, count: int) -> None:
         self._world = world
         self._members: dict[str, _Member] = {}
-        """By the name of the machine, which is also that of the member."""
-        # Of its own, so that it shifts nothing else.
+        """The members by name, which is also the name of their machine."""
+        # A separate generator, so that restarts do not shift other random draws.
         self._random = Random(f"outsiders {world.options.seed}")  # noqa: S311 (nothing secret)
-        self._invited = 0
-        self._asked = 10_000
+        self._move_outs = 0
+        self._request_number = 10_000
         names = [f"outside-{n}" for n in range(1, count + 1)]
         cluster = ",".join(f"{name}=http://{name}:{PEERS}" for name in names)
         for name in names:
@@ -72,15 +71,15 @@ class Outsiders:
 
     @property
     def client_urls(self) -> tuple[str, ...]:
-        """Of those that the world began with."""
-        return tuple(one.options.client_url for one in self._members.values())
+        """Return the client URLs of all external members."""
+        return tuple(member.options.client_url for member in self._members.values())
 
     def has(self, host: str) -> bool:
-        """Whether that machine runs one of them."""
+        """Return whether `host` is the machine of an external member."""
         return host in self._members
 
     def starts(self, name: str) -> bool:
-        """Whether it starts, sooner or later: etcd refuses a member that has lost its data."""
+        """Return whether the member can start.  etcd rejects one that has lost its data."""
         if name not in self._members:
             return True  # the operator has yet to start it for the first time
         member = self._members[name]
@@ -89,7 +88,7 @@ class Outsiders:
         return written or (member.options.initial_cluster_state != "new" and not member.had_data)
 
     def joined(self, name: str) -> bool:
-        """Whether that member has data on its disk, or ever had."""
+        """Return whether the member has ever had data on its disk."""
         member = self._members.get(name)
         if member is None:
             return False
@@ -97,79 +96,87 @@ class Outsiders:
         return running or member.had_data
 
     def start(self) -> None:
-        """Have everybody started who is not running."""
+        """Start every member that is not running."""
         for name in self._members:
             self._start(name)
 
     def _start(self, name: str) -> None:
-        member, host = self._members[name], self._world.hosts[name]
+        member = self._members[name]
+        host = self._world.hosts[name]
         if member.process is not None or member.over:
             return
         if member.had_data and not self.starts(name):
-            # etcd refuses, unless all others have lost theirs, too: then it would found the same
-            # cluster anew, and nobody could tell the two apart.
+            # etcd rejects a member that has lost its data, unless all others have too.  Then it
+            # would bootstrap a second cluster with the same ID, which looks like the first.
             member.over = True
             return
         if not host.up:
-            self._again(name)
+            self._schedule_restart(name)
             return
-        if not member.had_data:  # then the others may have changed since it was first told
-            member.options = self._told(name) or member.options
-        version, start = self._world.options.etcd_version, self._world.etcd.start
-        member.process = start(host, member.options, version, lambda one: self._ended(name, one))
+        if not member.had_data:  # the member list may have changed meanwhile
+            member.options = self._options_from_status(name) or member.options
+        version = self._world.options.etcd_version
+        member.process = self._world.etcd.start(
+            host, member.options, version, lambda process: self._on_exit(name, process)
+        )
 
-    def _ended(self, name: str, process: EtcdProcess) -> None:
+    def _on_exit(self, name: str, process: EtcdProcess) -> None:
         member = self._members[name]
-        member.process, member.had_data = None, member.had_data or process.directory is not None
-        self._again(name)
+        member.process = None
+        member.had_data = member.had_data or process.directory is not None
+        self._schedule_restart(name)
 
-    def _again(self, name: str) -> None:
-        """Its supervisor does not know whether it was removed, and tries for ever."""
+    def _schedule_restart(self, name: str) -> None:
+        """Restart the member after a backoff, even if removed: its supervisor cannot tell."""
         member = self._members[name]
         member.starts += 1
         wait = self._random.uniform(*RESTART_WITHIN) * min(member.starts, PATIENT)
         self._world.clock.call_after(wait, self._start, name)
 
-    # What the operator asks of the scheduler
+    # The operator's requests to the scheduler
 
     def move_in(self) -> None:
-        """`POST /move-in`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(MoveInAsked(number=self._asked))
+        """Send `POST /move-in`, and ignore the response."""
+        self._request_number += 1
+        self._world.scheduler.post(MoveInAsked(number=self._request_number))
 
     def declare_dead(self) -> None:
-        """End those that vote for good, and then `POST /declare-dead`."""
+        """Stop the external voters permanently, then send `POST /declare-dead`."""
         record = self._world.books.durable
         assert record is not None
-        names = [one.name for one in external_members(record) if one.role is Role.VOTER]
+        names = [
+            external.name for external in external_members(record) if external.role is Role.VOTER
+        ]
         for name in names:
             member = self._members[name]
             member.over = True
             if member.process is not None:
                 member.process.kill()
-        self._asked += 1
-        self._world.scheduler.post(DeclareDeadAsked(number=self._asked, members=tuple(names)))
+        self._request_number += 1
+        self._world.scheduler.post(
+            DeclareDeadAsked(number=self._request_number, members=tuple(names))
+        )
 
     def move_out(self) -> None:
-        """`POST /move-out` with a new machine, and start its member with the command that the
-        scheduler shows."""
-        self._invited += 1
-        name, self._asked = f"elsewhere-{self._invited}", self._asked + 1
+        """Send `POST /move-out` for a new machine, and start its member as the status shows."""
+        self._move_outs += 1
+        self._request_number += 1
+        name = f"elsewhere-{self._move_outs}"
         self._world.hosts.add(name)
-        invited = f"{name}=http://{name}:{PEERS}"
-        self._world.scheduler.post(MoveOutAsked(number=self._asked, member=invited))
-        self._start_when_told(name)
+        new_member = f"{name}=http://{name}:{PEERS}"
+        self._world.scheduler.post(MoveOutAsked(number=self._request_number, member=new_member))
+        self._start_when_command_is_shown(name)
 
-    def _start_when_told(self, name: str) -> None:
-        options = self._told(name)
+    def _start_when_command_is_shown(self, name: str) -> None:
+        options = self._options_from_status(name)
         if options is None:
-            self._world.clock.call_after(LOOKS_EVERY, self._start_when_told, name)
+            self._world.clock.call_after(LOOKS_EVERY, self._start_when_command_is_shown, name)
             return
         self._members[name] = _Member(options)
         self._start(name)
 
-    def _told(self, name: str) -> EtcdOptions | None:
-        """What the scheduler shows for that member now; None if nothing."""
+    def _options_from_status(self, name: str) -> EtcdOptions | None:
+        """Parse the start command that the scheduler shows for this member, if it shows one."""
         model = self._world.scheduler.model
-        told = shlex.split(external_start_command(model)) if model is not None else []
-        return EtcdOptions.from_arguments(told[1:]) if f"--name={name}" in told else None
+        argv = shlex.split(external_start_command(model)) if model is not None else []
+        return EtcdOptions.from_arguments(argv[1:]) if f"--name={name}" in argv else None

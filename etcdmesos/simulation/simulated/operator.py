@@ -1,4 +1,4 @@
-"""The people of a simulated world: clients that write to etcd, and the operator."""
+"""The users in a simulation: a client that writes to etcd, the operator, and another framework."""
 
 from __future__ import annotations
 
@@ -57,16 +57,14 @@ if TYPE_CHECKING:
 __all__ = ["PARTY", "Neighbour", "Operator", "Workload"]
 
 
-# Clients: they write unique keys through the members that the scheduler announces, and what was
-# acknowledged is remembered.
-#
-# They trust `/members` alone, as real ones do, and keep its last answer while no scheduler gives
-# one. Some are behind, and write through members that are announced no more.
+# The workload writes unique keys through the members that the scheduler announces, and records the
+# acknowledged writes.  Like a real client it trusts only `/members`, and keeps the last response
+# while no scheduler responds.  Some writes go to members that are no longer announced.
 
 PARTY = "client"
 TIMEOUT = 5.0
 BEHIND = 0.2
-"""How many writes go through members of the past, where there are any."""
+"""The share of the writes that go to formerly announced members, if there are any."""
 
 
 class Workload:
@@ -78,23 +76,23 @@ class Workload:
         self.sent = 0
         self.acknowledged = 0
         self.sent_at: dict[str, float] = {}
-        """By key."""
+        """The time at which each key's write was sent."""
         self._world = world
-        self._pause = pause
+        self._mean_interval = pause
         self._client = EtcdClient(world.network, PARTY, TIMEOUT, user=True)
         self._announced: tuple[str, ...] = ()
-        self._known: dict[str, None] = {}
-        """All that were ever announced."""
-        # Of its own, so that a client that is behind shifts nothing else.
+        self._ever_announced: dict[str, None] = {}
+        """Every client URL that was ever announced."""
+        # A separate generator, so that stale writes do not shift other random draws.
         self._random = Random(f"clients {world.options.seed}")  # noqa: S311 (nothing secret)
         world.network.add_party(PARTY)
         world.clock.call_after(pause, self._write)
 
     def _write(self) -> None:
         world = self._world
-        world.clock.call_after(self._pause * (0.5 + world.random.random()), self._write)
-        self._look()
-        url = self._address()
+        world.clock.call_after(self._mean_interval * (0.5 + world.random.random()), self._write)
+        self._refresh_members()
+        url = self._choose_url()
         if not url or url in self.avoided:
             return
         key = self.next_key()
@@ -113,18 +111,22 @@ class Workload:
         self.sent_at[key] = self._world.clock.now
         return key
 
-    def _address(self) -> str:
-        """Where the next write goes; "" if the client knows no member to write to."""
+    def _choose_url(self) -> str:
+        """Return the client URL for the next write, or "" if no member is known."""
         world = self._world
-        gone = [known for known in self._known if known not in self._announced]
+        stale_urls = [known for known in self._ever_announced if known not in self._announced]
         if not self._announced:
-            listening = [url for url in gone if world.network.listener(*address_of(url))]
-            tries = listening if world.options.static_clients else []
-            return self._random.choice(tries) if tries else ""
+            listening = [url for url in stale_urls if world.network.listener(*address_of(url))]
+            candidates = listening if world.options.static_clients else []
+            return self._random.choice(candidates) if candidates else ""
         url = self._announced[world.random.randrange(len(self._announced))]
-        return self._random.choice(gone) if gone and self._random.random() < BEHIND else url
+        return (
+            self._random.choice(stale_urls)
+            if stale_urls and self._random.random() < BEHIND
+            else url
+        )
 
-    def _look(self) -> None:
+    def _refresh_members(self) -> None:
         """Ask the scheduler for the members that serve, if one answers."""
         scheduler = self._world.scheduler
         model = scheduler.model
@@ -132,18 +134,16 @@ class Workload:
             return
         members = report.members(model, scheduler.now)
         self._announced = tuple(m["clientURL"] for m in members if m["serving"])
-        self._known.update(dict.fromkeys(self._announced))
+        self._ever_announced.update(dict.fromkeys(self._announced))
 
 
-# The operator: what people do to etcd with etcdctl, behind the scheduler's back, and what they
-# order of the scheduler.
-#
-# Only faults ask anything of him, and he asks etcd as any client does.  What he changed by hand is
-# written down, so that no scheduler is blamed for it.
+# The operator sends requests to the scheduler and ignores the responses, or bypasses the scheduler
+# with etcdctl.  Manual membership changes are recorded, so that no oracle blames the scheduler for
+# them.
 
 
 LOOKS_EVERY = 20.0
-"""Seconds between two looks at what is waited for."""
+"""The interval at which the operator reads the scheduler's status."""
 RESEED_WAITED_FOR = {
     Code.AUTO_RESEED_DISABLED,
     Code.BACKUPS_UNREADABLE,
@@ -165,143 +165,155 @@ REBUILD_WAITED_FOR = {
 }
 REOPEN_ATTEMPTS = 10
 NEAR = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
-"""Seconds from a write to the moments that an operator goes back to."""
+"""The offsets in seconds from a write to the times that the operator restores to."""
 AGAIN = 5.0
-"""Seconds between two attempts to disarm an alarm."""
+"""The interval between attempts to disarm an alarm or to switch authentication."""
 
 
 class Operator:
-    """Somebody with etcdctl on a client's machine."""
+    """A human operator, who uses etcdctl and the admin API from the client's machine."""
 
     def __init__(self, world: World) -> None:
         self.changed: set[str] = set()
-        """Peer URLs that he added and ids of members that he removed."""
+        """The peer URLs that the operator added, and the member IDs that the operator removed."""
         self._world = world
-        self._asked = 0
-        # Of its own, so that who looks after users shifts nothing else.
+        self._request_number = 0
+        # A separate generator, so that the operator's choices do not shift other random draws.
         self._random = Random(f"operator {world.options.seed}")  # noqa: S311 (nothing secret)
         self._client = EtcdClient(world.network, PARTY, TIMEOUT, user=True)
-        self._wants_users: bool | None = None
-        self._wants_members: int | None = None
-        self._rolls = False
+        self._wanted_auth: bool | None = None
+        self._wanted_size: int | None = None
+        self._polls_rollouts = False
         self._follows_restores = False
-        self._rebuilds = False
+        self._polls_record = False
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
-        """`etcdctl member add`, and nothing is ever started there."""
+        """Run `etcdctl member add` for a member that is never started."""
         self.changed.add(peer_url)
         url = through.options.client_url
-        self._client.add_member(url, (peer_url,), _whatever, learner=learner)
+        self._client.add_member(url, (peer_url,), _ignore_result, learner=learner)
 
     def remove(self, through: EtcdProcess, member: int) -> None:
-        """`etcdctl member remove`."""
+        """Run `etcdctl member remove`."""
         self.changed.add(hexadecimal(member))
-        self._client.remove_member(through.options.client_url, hexadecimal(member), _whatever)
+        self._client.remove_member(through.options.client_url, hexadecimal(member), _ignore_result)
 
     def reseed(self, member: str = "") -> None:
-        """`POST /reseed`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(ReseedAsked(number=self._asked, member=member))
+        """Send `POST /reseed`."""
+        self._request_number += 1
+        self._world.scheduler.post(ReseedAsked(number=self._request_number, member=member))
 
     def pause(self, seconds: int) -> None:
-        """`POST /pause`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(PauseAsked(number=self._asked, seconds=seconds))
+        """Send `POST /pause`."""
+        self._request_number += 1
+        self._world.scheduler.post(PauseAsked(number=self._request_number, seconds=seconds))
 
     def resume(self) -> None:
-        """`POST /resume`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(ResumeAsked(number=self._asked))
+        """Send `POST /resume`."""
+        self._request_number += 1
+        self._world.scheduler.post(ResumeAsked(number=self._request_number))
 
     def replace(self, pick: int) -> None:
-        """`POST /replace` of some member, whatever comes of it; now and then he takes it back."""
+        """Send `POST /replace` for the member that `pick` selects, with undo if it is leaving."""
         model = self._world.scheduler.model
         if model is None or not model.record.members:
             return
         member = model.record.members[pick % len(model.record.members)]
-        self._asked += 1
+        self._request_number += 1
         undo = bool(member.leaving)
-        self._world.scheduler.post(ReplaceAsked(number=self._asked, member=member.name, undo=undo))
+        self._world.scheduler.post(
+            ReplaceAsked(number=self._request_number, member=member.name, undo=undo)
+        )
 
     def restart(self, pick: int) -> None:
-        """`POST /restart` of some member, whatever comes of it."""
+        """Send `POST /restart` for the member that `pick` selects."""
         model = self._world.scheduler.model
         if model is not None and model.record.members:
             member = model.record.members[pick % len(model.record.members)]
-            self._asked += 1
-            self._world.scheduler.post(RestartAsked(number=self._asked, member=member.name))
+            self._request_number += 1
+            self._world.scheduler.post(
+                RestartAsked(number=self._request_number, member=member.name)
+            )
 
     def roll_on(self) -> None:
-        """From now on `POST /rollout` whenever members differ from new ones."""
-        looks, self._rolls = self._rolls, True
-        if not looks:
-            self._see_to_versions()
+        """Send `POST /rollout` from now on whenever a voter is outdated."""
+        if not self._polls_rollouts:
+            self._polls_rollouts = True
+            self._roll_out_if_outdated()
 
     def undo_rollout(self) -> None:
-        """`POST /rollout` with undo, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(RolloutAsked(number=self._asked, action="undo"))
+        """Send `POST /rollout` with undo."""
+        self._request_number += 1
+        self._world.scheduler.post(RolloutAsked(number=self._request_number, action="undo"))
 
-    def _see_to_versions(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._see_to_versions)
+    def _roll_out_if_outdated(self) -> None:
+        self._world.clock.call_after(LOOKS_EVERY, self._roll_out_if_outdated)
         model = self._world.scheduler.model
         if model is not None and model.record.rollout is None and outdated_voters(model):
-            self._asked += 1
-            self._world.scheduler.post(RolloutAsked(number=self._asked, action="start"))
+            self._request_number += 1
+            self._world.scheduler.post(RolloutAsked(number=self._request_number, action="start"))
 
     def move_leader(self) -> None:
-        """`POST /move-leader`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(MoveLeaderAsked(number=self._asked))
+        """Send `POST /move-leader`."""
+        self._request_number += 1
+        self._world.scheduler.post(MoveLeaderAsked(number=self._request_number))
 
     def resize(self, size: int) -> None:
-        """`POST /resize`, until that is on record."""
-        looks, self._wants_members = self._wants_members is not None, size
-        if not looks:
-            self._see_to_size()
+        """Send `POST /resize` from now on whenever the record's target size is not `size`."""
+        already_polling = self._wanted_size is not None
+        self._wanted_size = size
+        if not already_polling:
+            self._resize_if_needed()
 
-    def _see_to_size(self) -> None:
-        self._world.clock.call_after(LOOKS_EVERY, self._see_to_size)
-        model, size = self._world.scheduler.model, self._wants_members
+    def _resize_if_needed(self) -> None:
+        self._world.clock.call_after(LOOKS_EVERY, self._resize_if_needed)
+        model = self._world.scheduler.model
+        size = self._wanted_size
         if model is not None and size is not None and model.record.target_size != size:
-            self._asked += 1
-            self._world.scheduler.post(ResizeAsked(number=self._asked, size=size))
+            self._request_number += 1
+            self._world.scheduler.post(ResizeAsked(number=self._request_number, size=size))
 
     def defragment(self) -> None:
-        """`POST /defrag`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(e.DefragAsked(number=self._asked))
+        """Send `POST /defrag`."""
+        self._request_number += 1
+        self._world.scheduler.post(e.DefragAsked(number=self._request_number))
 
     def rebuild_when_asked(self) -> None:
-        """From now on, restart the schedulers with -rebuild-record when the status asks for it, or
-        restore if only backups are left."""
-        looks, self._rebuilds = self._rebuilds, True
-        if not looks:
-            self._see_to_record()
+        """Restart the schedulers with -rebuild-record from now on when the status asks for it.
+
+        If only backups are left, restore one instead.
+        """
+        if not self._polls_record:
+            self._polls_record = True
+            self._recover_record_if_needed()
             self._follow_restores()
 
-    def _see_to_record(self) -> None:
-        world, waits = self._world, self.waits()
-        world.clock.call_after(LOOKS_EVERY, self._see_to_record)
-        model, mode = world.scheduler.model, world.settings.run_mode
+    def _recover_record_if_needed(self) -> None:
+        """Poll the status, and take the step that it asks for after a lost or outdated record."""
+        world = self._world
+        codes = self.waits()
+        world.clock.call_after(LOOKS_EVERY, self._recover_record_if_needed)
+        model = world.scheduler.model
+        mode = world.settings.run_mode
         if model is None or mode is RunMode.UNINSTALL:
             return
         size = world.settings.cluster_size
-        if waits & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
+        if codes & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
-        elif waits & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
+        elif codes & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
             self.restore(older=True)
-        elif Code.UNREAD_COPIES_NEED_CONSENT in waits and world.healed:
+        elif Code.UNREAD_COPIES_NEED_CONSENT in codes and world.healed:
             self._give_up_proven_policy(model)
-        elif Code.MORE_MEMBERS_THAN_WANTED in waits:
+        elif Code.MORE_MEMBERS_THAN_WANTED in codes:
             world.restart_schedulers(cluster_size=size + 1)
-            self.resize(self._wants_members or world.initial_settings.cluster_size)
-        elif Code.FOREIGN_MEMBERS in waits:
+            self.resize(self._wanted_size or world.initial_settings.cluster_size)
+        elif Code.FOREIGN_MEMBERS in codes:
             self._remove_forgotten(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
             world.settings = evolve(world.settings, run_mode=RunMode.RUN)
 
     def _give_up_proven_policy(self, model: Model) -> None:
+        """Switch to the timeout reseed policy, or acknowledge that switch once it is made."""
         if model.settings.reseed_policy is ReseedPolicy.PROVEN:
             self._world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
         else:
@@ -309,26 +321,34 @@ class Operator:
 
     def acknowledge_protection(self) -> None:
         """Accept the active scheduler's weaker protections."""
-        self._asked += 1
-        self._world.scheduler.post(e.AcknowledgeAsked(number=self._asked, finding="protection"))
+        self._request_number += 1
+        self._world.scheduler.post(
+            e.AcknowledgeAsked(number=self._request_number, finding="protection")
+        )
 
     def _remove_forgotten(self, model: Model) -> None:
         """Remove a listed member that does not run, and that the record does not know."""
-        processes = [one for one in self._world.etcd.processes if one.ready]
-        through = next((one for one in processes if one.raft.leadership is not None), None)
-        known = {one.options.name for one in processes} | {m.name for m in model.record.members}
+        processes = [process for process in self._world.etcd.processes if process.ready]
+        leader = next(
+            (process for process in processes if process.raft.leadership is not None), None
+        )
+        known = {process.options.name for process in processes} | {
+            m.name for m in model.record.members
+        }
         listed = (
             model.membership.member_list.members if model.membership.member_list is not None else ()
         )
-        entry = next((one for one in listed if one.name and one.name not in known), None)
-        if through is not None and entry is not None:
-            self.remove(through, int(entry.id, 16))
+        entry = next(
+            (member for member in listed if member.name and member.name not in known), None
+        )
+        if leader is not None and entry is not None:
+            self.remove(leader, int(entry.id, 16))
 
     def back_up(self) -> None:
-        """`POST /backup`, whatever comes of it."""
+        """Send `POST /backup`."""
         self._world.observer.log.disturbed()
-        self._asked += 1
-        self._world.scheduler.post(BackupAsked(number=self._asked))
+        self._request_number += 1
+        self._world.scheduler.post(BackupAsked(number=self._request_number))
 
     def restore(
         self,
@@ -338,10 +358,10 @@ class Operator:
         over_living: bool = False,
         at: Moment | None = None,
     ) -> None:
-        """`POST /restore`, whatever comes of it."""
-        self._asked += 1
-        asked = RestoreAsked(number=self._asked, source=source, older=older, at=at)
-        self._world.scheduler.post(evolve(asked, over_living=over_living))
+        """Send `POST /restore`, and cancel it later if the status says that the data is back."""
+        self._request_number += 1
+        request = RestoreAsked(number=self._request_number, source=source, older=older, at=at)
+        self._world.scheduler.post(evolve(request, over_living=over_living))
         self._follow_restores()
 
     def _follow_restores(self) -> None:
@@ -352,29 +372,31 @@ class Operator:
     def _cancel_if_data_is_back(self) -> None:
         self._world.clock.call_after(LOOKS_EVERY, self._cancel_if_data_is_back)
         if Code.DATA_IS_BACK in self.waits():
-            self._asked += 1
-            self._world.scheduler.post(e.CancelRestoreAsked(number=self._asked))
+            self._request_number += 1
+            self._world.scheduler.post(e.CancelRestoreAsked(number=self._request_number))
 
     def declare_dead(self) -> None:
         """Declare the members dead whose agents have no power."""
-        world, model = self._world, self._world.scheduler.model
+        world = self._world
+        model = world.scheduler.model
         if model is None or world.scheduler.paused:
             return
         off = {agent for agent in world.mesos.agents if not world.hosts[agent].up}
         if names := tuple(member.name for member in model.record.members if member.host in off):
-            self._asked += 1
-            world.scheduler.post(e.DeclareDeadAsked(number=self._asked, members=names))
+            self._request_number += 1
+            world.scheduler.post(e.DeclareDeadAsked(number=self._request_number, members=names))
 
     def moment(self, pick: int) -> Moment:
-        """The revision of an acknowledged write, or a time near it."""
+        """Return the revision of an acknowledged write, or a time near it, as `pick` selects."""
         write = chosen(list(self._world.books.acknowledged.values()), pick // 8)
         if pick % 8 == 0:
             return Moment(revision=write.revision)
         return Moment(time=UNIX_START + write.at + NEAR[pick % 8 - 1])
 
     def fetch(self, at: Moment | None = None) -> BackupChecked | BackupDamaged:
-        """`backup fetch latest`, with `-at` or without.  Raises TargetFailed."""
-        world, storage = self._world, self._world.storage
+        """Run `backup fetch latest`, with `-at` if `at` is set.  Raises TargetFailed."""
+        world = self._world
+        storage = world.storage
         assert storage is not None
         repository = BackupRepository(
             TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time
@@ -382,76 +404,94 @@ class Operator:
         return find_moment(world, world.observer.log.newest_wanted(at), repository)[0]
 
     def close(self) -> None:
-        """`POST /close`, whatever comes of it."""
-        self._asked += 1
-        self._world.scheduler.post(e.CloseAsked(number=self._asked))
+        """Send `POST /close`."""
+        self._request_number += 1
+        self._world.scheduler.post(e.CloseAsked(number=self._request_number))
 
     def reopen(self, attempts: int = 0) -> None:
-        """From now on `POST /reopen` whenever the cluster is closed; at last with force."""
-        world, model = self._world, self._world.scheduler.model
+        """Send `POST /reopen` whenever the cluster is closed, with force after REOPEN_ATTEMPTS."""
+        world = self._world
+        model = world.scheduler.model
         closed = model is not None and model.record.closure is not None
         world.clock.call_after(LOOKS_EVERY, self.reopen, attempts + 1 if closed else 0)
         if not closed:
             return
         if force := attempts >= REOPEN_ATTEMPTS:
             world.see(ReopenForced())
-        self._asked += 1
-        world.scheduler.post(e.ReopenAsked(number=self._asked, force=force))
+        self._request_number += 1
+        world.scheduler.post(e.ReopenAsked(number=self._request_number, force=force))
 
     def restorable(self) -> tuple[Manifest, ...]:
-        """The backups that could be restored: those that `backup verify` finds whole, oldest first.
-        After a loss those of the lost framework, for a new cluster all."""
-        storage, record = self._world.storage, self._world.books.durable
+        """Return the intact backups that could be restored, oldest first.
+
+        Once the cluster has served, only its own framework's backups qualify.
+        """
+        storage = self._world.storage
+        record = self._world.books.durable
         if storage is None or storage.refusing or record is None:
             return ()
-        whole = storage.sound_ones(origin_of(record.framework_id) if record.served else "")
+        intact = storage.sound_ones(origin_of(record.framework_id) if record.served else "")
         model = self._world.scheduler.model
         if model is None:
-            return whole
-        # A scheduler with an older etcd restores none of a newer one.
+            return intact
+        # A scheduler does not restore a backup from a newer etcd version.
         return tuple(
-            b for b in whole if backup_version_blocker(model, b.name, b.etcd_version) is None
+            backup
+            for backup in intact
+            if backup_version_blocker(model, backup.name, backup.etcd_version) is None
         )
 
     def can_restore(self) -> bool:
-        """Whether he answers what is lost, and our etcd takes a backup that there is."""
-        ours = Version(self._world.options.etcd_version).minor
-        fit = [one for one in self.restorable() if Version(one.etcd_version).minor <= ours]
-        return self._world.options.restore_answered and bool(fit)
+        """Return whether the operator restores after a loss, and a compatible backup exists."""
+        own_version = Version(self._world.options.etcd_version).minor
+        compatible = [
+            backup
+            for backup in self.restorable()
+            if Version(backup.etcd_version).minor <= own_version
+        ]
+        return self._world.options.restore_answered and bool(compatible)
 
     def restore_when_asked(self) -> None:
-        """From now on, order a restore whenever that is what is waited for, and there is a backup:
-        of the newest; and when nothing came of that, of the newest that is whole."""
+        """Request a restore from now on whenever the status asks for one and a backup exists.
+
+        Ask for the latest backup first.  If that restore is abandoned, name the newest intact one.
+        """
         self._world.clock.call_after(LOOKS_EVERY, self.restore_when_asked)
-        waits = self.waits()
-        if not waits & RESTORE_WAITED_FOR:
+        codes = self.waits()
+        if not codes & RESTORE_WAITED_FOR:
             return
-        whole = self.restorable()
-        if whole and Code.RESTORE_GIVEN_UP in waits:
-            self.restore(whole[-1].name)
-        elif whole:
+        backups = self.restorable()
+        if backups and Code.RESTORE_GIVEN_UP in codes:
+            self.restore(backups[-1].name)
+        elif backups:
             self.restore(older=self._world.config.restore_older)
 
     def look_after(self) -> None:
-        """From now on, request a reseed or release volumes when the status asks for it.  External
-        members that block a reseed are stopped, unless a quorum can form."""
-        world, waits = self._world, self.waits()
+        """Poll the status from now on, and take the manual steps that it asks for.
+
+        These are a reseed, the removal of a corrupt voter, and the release of volumes.  External
+        members that block a reseed are stopped, unless a quorum can form.
+        """
+        world = self._world
+        codes = self.waits()
         world.clock.call_after(LOOKS_EVERY, self.look_after)
-        if waits & RESEED_WAITED_FOR:
+        if codes & RESEED_WAITED_FOR:
             self.reseed()
-        if waits & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
-            self._name_the_seed()
-        if Code.NO_MAJORITY_AGREES in waits:
+        if codes & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
+            self._reseed_from_named_member()
+        if Code.NO_MAJORITY_AGREES in codes:
             self._remove_damaged()
-        if Code.DATA_TAKES_ROOM in waits and Code.DATA_IS_BACK not in waits:
+        if Code.DATA_TAKES_ROOM in codes and Code.DATA_IS_BACK not in codes:
             self._release()
-        if Code.OUTSIDERS_VOTE in waits and world.observer.settled().lost_majority:
+        if Code.OUTSIDERS_VOTE in codes and world.observer.settled().lost_majority:
             assert world.outsiders is not None
             world.outsiders.declare_dead()
 
-    def _name_the_seed(self) -> None:
-        """`POST /reseed` with a member that the status names.  A newer copy is given up only if
-        the end of all faults has not made it readable."""
+    def _reseed_from_named_member(self) -> None:
+        """Send `POST /reseed` with a member that the status names.
+
+        A newer copy is abandoned only if it is still unreadable after all faults have ended.
+        """
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
             if reason.code is Code.ONLY_CORRUPT_LEFT:
@@ -462,41 +502,45 @@ class Operator:
     def _remove_damaged(self) -> None:
         """Find a voter whose data is wrong, and remove it while all voters run."""
         running = self._world.observer.damage.voters()
-        damaged = next((one for one in running if one.raft.state.damage(one.cluster_id)), None)
+        damaged = next(
+            (voter for voter in running if voter.raft.state.damage(voter.cluster_id)), None
+        )
         if damaged is not None and len(running) == len(damaged.raft.state.voters) > 1:
-            self.remove(next(one for one in running if one is not damaged), damaged.member_id)
+            self.remove(next(voter for voter in running if voter is not damaged), damaged.member_id)
 
     def _release(self) -> None:
-        """`POST /release` with the members that the status names."""
+        """Send `POST /release` with the members that the status names."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
             if reason.code is Code.DATA_TAKES_ROOM:
-                self._asked += 1
+                self._request_number += 1
                 members = tuple(reason.about["arguments"].split())
-                self._world.scheduler.post(e.ReleaseAsked(number=self._asked, members=members))
+                self._world.scheduler.post(
+                    e.ReleaseAsked(number=self._request_number, members=members)
+                )
 
     def waits(self) -> set[Code]:
-        """What the scheduler says that it waits for."""
+        """Return the codes of the reasons for which the scheduler is waiting."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         return set() if model is None else {reason.code for reason in reasons(model, now)}
 
     def switch_users(self, on: bool) -> None:
-        """`etcdctl auth enable` or disable, and again whenever etcd is found otherwise: a reseed or
-        a restore may bring back what was."""
-        looks, self._wants_users = self._wants_users is not None, on
-        if not looks:
-            self._see_to_users()
+        """Enable or disable auth with etcdctl, and again if a reseed or a restore reverts it."""
+        already_polling = self._wanted_auth is not None
+        self._wanted_auth = on
+        if not already_polling:
+            self._set_auth_if_needed()
 
-    def _see_to_users(self) -> None:
+    def _set_auth_if_needed(self) -> None:
         world = self._world
-        world.clock.call_after(AGAIN, self._see_to_users)
+        world.clock.call_after(AGAIN, self._set_auth_if_needed)
         ready = [p for p in world.etcd.processes if p.ready]
-        if any(p.raft.state.users != self._wants_users for p in ready):
+        if any(p.raft.state.users != self._wanted_auth for p in ready):
             url = self._random.choice(ready).options.client_url
-            self._client.switch_users(url, bool(self._wants_users), _whatever)
+            self._client.switch_users(url, bool(self._wanted_auth), _ignore_result)
 
     def disarm(self, alarm: str) -> None:
-        """`etcdctl alarm disarm`, once there is space again; until it is done."""
+        """Run `etcdctl alarm disarm`, and retry until it succeeds."""
 
         def answered(answer: Any) -> None:
             if isinstance(answer, GatewayError):
@@ -510,15 +554,14 @@ class Operator:
             self._world.clock.call_after(AGAIN, self.disarm, alarm)
 
 
-def _whatever(_answer: Any) -> None:
-    """He looks no further."""
+def _ignore_result(_answer: Any) -> None:
+    """Do nothing: the operator does not check whether the request succeeded."""
 
 
-# Another framework of the same name: somebody once ran this cluster with another record.
-#
-# Its tasks must keep ours from bootstrapping until an operator tears it down, which healing does.
-# Its member runs a real executor; its scheduler only launches, acknowledges and, at the end, tears
-# down.
+# Another framework of the same name, left over from running this cluster with another record.  Its
+# task must keep the tested scheduler from bootstrapping until the operator tears it down, which
+# happens when the faults end.  Its member runs a real executor.  Its scheduler only launches,
+# acknowledges and tears down.
 
 
 NEIGHBOUR = "neighbour"
@@ -535,7 +578,7 @@ class Neighbour:
         self._torn_down = False
         world.network.add_party(NEIGHBOUR)
         info = FrameworkInfo(name=world.settings.framework_name)
-        self._port = world.mesos.scheduler_port(NEIGHBOUR, self._hear, info)
+        self._port = world.mesos.scheduler_port(NEIGHBOUR, self._on_event, info)
 
     def start(self) -> None:
         """Subscribe, and then launch on the first offer."""
@@ -546,16 +589,16 @@ class Neighbour:
             self._port.submit(c.Subscribe(framework_id=self._framework_id))
 
     def tear_down(self) -> None:
-        """The operator ends the framework, and tries until that is done."""
+        """Tear the framework down, and retry until that succeeds."""
         if self._framework_id and not self._torn_down:
             self._port.submit(c.Teardown())
             self._world.clock.call_after(AGAIN_AFTER, self.tear_down)
 
-    def _hear(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         if isinstance(event, e.Subscribed):
             self._framework_id = event.framework_id
         elif isinstance(event, e.OffersReceived):
-            self._use(event)
+            self._launch_or_decline(event)
         elif isinstance(event, e.TaskUpdated) and event.status.uuid:
             self._port.submit(c.Acknowledge(status=event.status))
         elif isinstance(event, e.Disconnected):
@@ -563,14 +606,15 @@ class Neighbour:
         elif isinstance(event, e.CommandDone) and isinstance(event.command, c.Teardown):
             self._torn_down = True
 
-    def _use(self, event: e.OffersReceived) -> None:
+    def _launch_or_decline(self, event: e.OffersReceived) -> None:
+        """Launch the framework's only task on the first suitable offer, and decline later ones."""
         settings = evolve(self._world.settings, volumes=None)
-        places = choose_placements(event.offers, 1, settings)
-        if self.task_id or not places:
+        placements = choose_placements(event.offers, 1, settings)
+        if self.task_id or not placements:
             unused = tuple(offer.id for offer in event.offers)
             self._port.submit(c.Decline(offer_ids=unused, refuse_seconds=1e6))
             return
-        member = evolve(new_member(places[0], 0, 0, settings), name=NAMESAKE)
+        member = evolve(new_member(placements[0], 0, 0, settings), name=NAMESAKE)
         task = evolve(member.tasks[0], id=f"{NAMESAKE}-1", executor_id=f"{NAMESAKE}-1")
         member = evolve(member, tasks=(task,))
         record = Record(
@@ -581,5 +625,5 @@ class Neighbour:
             members=(member,),
         )
         self.task_id = task.id
-        launched = server_task(member, places[0], record, settings)
-        self._port.submit(c.Launch(offer_ids=places[0].offer_ids, tasks=(launched,)))
+        launched = server_task(member, placements[0], record, settings)
+        self._port.submit(c.Launch(offer_ids=placements[0].offer_ids, tasks=(launched,)))

@@ -1,5 +1,5 @@
-"""Backups in the simulated world: the place they are sent to, and the ways there.
+"""Backups in the simulation: the backup target, and the ports that reach it.
 
-What a scheduler does at the place is the real code of `adapters.backups` on a simulated Target; the
-rest are counterparts of the real ports.  Nothing is decided here, and no fault is drawn.
+The scheduler runs the real code of `adapters.backups` against a simulated Target.  The other
+modules are counterparts of the real ports.  None of them makes decisions or injects faults.
 """

@@ -1,7 +1,7 @@
 """A scheduler's ports to the backup target, in the simulation.
 
-The real `carry_out`, `checked` and `Following` do the work: one command after the other, each at
-one moment of the time that it takes, so a process that dies has done all or nothing.
+The real adapters' code does the work, one command at a time.  A command takes simulated time but
+acts at a single instant, so a process that dies has done all of it or nothing.
 """
 
 from __future__ import annotations
@@ -58,18 +58,18 @@ if TYPE_CHECKING:
 
 __all__ = ["BackupPort", "ChangeLogPort", "ChangesPort", "CheckPort", "Process", "RestorePort"]
 
-_TALKING = (0.01, 0.3)
-_READING = (0.1, 3.0)
-"""Seconds that a call, and reading a snapshot back, take."""
-_LOOKS_EVERY = 1.0
+_REQUEST_SECONDS = (0.01, 0.3)
+_SNAPSHOT_READ_SECONDS = (0.1, 3.0)
+"""The ranges of the time that a request and the reading of a snapshot take."""
+_POLL_SECONDS = 1.0
 _MEMBER_TIMEOUT = 5.0
-"""Seconds until a look at a silent member fails."""
+"""The seconds until a request to an unresponsive member fails."""
 _KEY_BITS = 64
 
 
 @define
 class Process:
-    """The scheduler process that a port belongs to.  It lends one thing at a time."""
+    """The scheduler process that a port belongs to.  It publishes one download at a time."""
 
     world: World
     clock: ProcessClock
@@ -77,31 +77,31 @@ class Process:
     post: Post[Event]
     framework_id: Callable[[], str]
     cache: CatalogueCache = field(factory=CatalogueCache)
-    _lent: str = ""
+    _published_url: str = ""
 
     def lend(self, name: str, seconds: float, **content: Any) -> str:
-        """The address of a Loan with this content."""
+        """Publish a download for `seconds` in place of the previous one, and return its URL."""
         storage = self.world.storage
         assert storage is not None
         self.end_loan()
         key = storage.random.getrandbits(_KEY_BITS)
-        self._lent = f"http://{self.party}:12300/restore/{key:016x}"
+        self._published_url = f"http://{self.party}:12300/restore/{key:016x}"
         until = storage.clock.now + seconds
-        loan = Loan(name=name, lender=self.party, until=until, clock=self.clock, **content)
-        storage.loans[self._lent] = loan
-        return self._lent
+        download = Loan(name=name, lender=self.party, until=until, clock=self.clock, **content)
+        storage.loans[self._published_url] = download
+        return self._published_url
 
     def end_loan(self) -> None:
-        """Make the last address invalid."""
+        """Invalidate the last published URL."""
         assert self.world.storage is not None
-        self.world.storage.loans.pop(self._lent, None)
+        self.world.storage.loans.pop(self._published_url, None)
 
 
 class _TargetPort:
     """A CommandPort that carries out one command after the other."""
 
     reads: tuple[type, ...] = ()
-    """Commands for which a snapshot is read."""
+    """The commands that take longer because they read a snapshot or the change log."""
 
     def __init__(self, process: Process) -> None:
         assert process.world.storage is not None
@@ -112,68 +112,70 @@ class _TargetPort:
         self._repository = BackupRepository(
             self._target, CLUSTER, lambda: storage.unix_time, cache=process.cache
         )
-        self._waiting: deque[Command] = deque()
+        self._queue: deque[Command] = deque()
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
-        """Begin it when what came before is done."""
-        self._waiting.append(command)
-        if len(self._waiting) == 1:
-            self._begin()
+        """Queue `command`, and start it if the port is idle."""
+        self._queue.append(command)
+        if len(self._queue) == 1:
+            self._start_next()
 
     def close(self) -> None:
-        """The process ends; what it has not done is not done any more."""
+        """Drop all unfinished commands, because the process exits."""
         self._closed = True
 
-    def _answer(self, command: Command) -> Event:
-        """What comes of it.  Raises EtcdMesosError."""
+    def _execute(self, command: Command) -> Event:
+        """Execute `command` and return its result.  Raises EtcdMesosError."""
         raise NotImplementedError
 
-    def _seconds(self, least: float, most: float) -> float:
-        return self._storage.random.uniform(least, most)
+    def _duration(self, minimum: float, maximum: float) -> float:
+        return self._storage.random.uniform(minimum, maximum)
 
-    def _begin(self) -> None:
-        reads = isinstance(self._waiting[0], self.reads)
-        seconds = self._seconds(*(_READING if reads else _TALKING))
+    def _start_next(self) -> None:
+        reads = isinstance(self._queue[0], self.reads)
+        seconds = self._duration(*(_SNAPSHOT_READ_SECONDS if reads else _REQUEST_SECONDS))
         self._clock.call_after(seconds, self._carry_out, 0.0)
 
     def _carry_out(self, waited: float) -> None:
+        """Execute the first queued command.  Wait for a stalled target until the idle timeout."""
         if self._closed:
             return
         if self._storage.stalled and waited < SHORT.idle:
-            self._clock.call_after(_LOOKS_EVERY, self._carry_out, waited + _LOOKS_EVERY)
+            self._clock.call_after(_POLL_SECONDS, self._carry_out, waited + _POLL_SECONDS)
             return
-        command = self._waiting[0]
-        # Backups that pose as the cluster's own past would block its bootstrap.
+        command = self._queue[0]
+        # Add the cluster's own old backups only once it has served, or they would block its
+        # bootstrap.
         if (framework_id := self._process.framework_id()) or self._storage.inherited:
             self._storage.begin(origin_of(framework_id))
         try:
             if self._storage.stalled:
                 raise TargetFailed("does not answer")
-            event = self._answer(command)
+            event = self._execute(command)
         except (Violation, ImpossibleWorld):
             raise
         except EtcdMesosError as error:
             self._process.world.observer.log.disturbed()
             event = CommandFailed(command=command, reason=str(error), error_type=type(error))
-        self._clock.call_after(self._seconds(*_TALKING), self._answered, event)
+        self._clock.call_after(self._duration(*_REQUEST_SECONDS), self._post_result, event)
 
-    def _answered(self, event: Event) -> None:
+    def _post_result(self, event: Event) -> None:
         if self._closed:
             return
-        self._waiting.popleft()
+        self._queue.popleft()
         self._process.post(event)
-        if self._waiting:
-            self._begin()
+        if self._queue:
+            self._start_next()
 
 
 class BackupPort(_TargetPort):
-    """For everything that is asked of the target while backups are taken."""
+    """The port for the commands that take and manage backups."""
 
     carries_out = RealPort.carries_out
     reads = (VerifyBackup,)
 
-    def _answer(self, command: Command) -> Event:
+    def _execute(self, command: Command) -> Event:
         event = carry_out(command, self._target, self._repository)
         if isinstance(event, CatalogueRead):
             self._repository.save_index()
@@ -181,7 +183,7 @@ class BackupPort(_TargetPort):
 
 
 class CheckPort(_TargetPort):
-    """For the commands that find out what the target really has."""
+    """The port for the commands that check the files at the target."""
 
     carries_out = RealCheckPort.carries_out
 
@@ -191,16 +193,16 @@ class CheckPort(_TargetPort):
             self._target, CLUSTER, process.cache, lambda: self._storage.unix_time
         )
 
-    def _seconds(self, least: float, most: float) -> float:
-        """Slow, so that other commands overtake these."""
-        return 2 * most
+    def _duration(self, minimum: float, maximum: float) -> float:
+        """Return a long duration, so that the other ports' commands overtake these."""
+        return 2 * maximum
 
-    def _answer(self, command: Command) -> Event:
+    def _execute(self, command: Command) -> Event:
         return self._checker.carry_out(command)
 
 
 class ChangeLogPort(_TargetPort):
-    """For the follower's commands.  Its watch does not wait for the target."""
+    """The port for the change log's commands.  The watch does not wait for the target."""
 
     carries_out: tuple[type, ...] = (ReadChanges, DiscardChanges, OpenLog, StoreSegment)
 
@@ -215,8 +217,10 @@ class ChangeLogPort(_TargetPort):
         )
 
     def submit(self, command: Command, /) -> None:
-        """Begin it.  A look at a member takes up to a probe interval, which keeps long worlds
-        cheap."""
+        """Start `command`.
+
+        ReadChanges is delayed by up to a probe interval, which keeps long simulations cheap.
+        """
         if isinstance(command, DiscardChanges):
             self._clock.call_after(0.0, self._process.post, self.following.carry_out(command))
             return
@@ -225,40 +229,44 @@ class ChangeLogPort(_TargetPort):
             return
         world = self._process.world
         seconds = world.observer.log.random.uniform(0.0, world.initial_settings.probe_interval)
-        self._clock.call_after(0.0 if command.restart_at else seconds, self._look, command, 0.0)
+        self._clock.call_after(
+            0.0 if command.restart_at else seconds, self._read_changes, command, 0.0
+        )
 
     def close(self) -> None:
         super().close()
         self.following.stop_watch()
 
-    def _look(self, command: ReadChanges, waited: float) -> None:
+    def _read_changes(self, command: ReadChanges, waited: float) -> None:
+        """Carry out ReadChanges once the member responds or its timeout has passed."""
         process = self._process
         if self._closed:
             return
         if waited < _MEMBER_TIMEOUT and is_silent(process.world, process.party, command.client_url):
-            self._clock.call_after(_LOOKS_EVERY, self._look, command, waited + _LOOKS_EVERY)
+            self._clock.call_after(
+                _POLL_SECONDS, self._read_changes, command, waited + _POLL_SECONDS
+            )
             return
-        seconds = process.world.observer.log.random.uniform(*_TALKING)
+        seconds = process.world.observer.log.random.uniform(*_REQUEST_SECONDS)
         self._clock.call_after(seconds, process.post, self.following.carry_out(command))
 
-    def _answer(self, command: Command) -> Event:
+    def _execute(self, command: Command) -> Event:
         return self.following.carry_out(command)
 
 
 class ChangesPort(_TargetPort):
-    """For the revisions that a reseed adds to a survivor.  Only a search at the target waits for
-    the target."""
+    """The port for the change log revisions that a reseed adds to a survivor's data."""
 
     carries_out: tuple[type, ...] = (FindChanges, FindStoredChanges, PublishChanges)
     reads = (FindStoredChanges,)
 
     def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
-        """`recent` gives the part of the change log that is in memory."""
+        """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
 
     def submit(self, command: Command, /) -> None:
-        """Begin it."""
+        """Start `command`.  Only FindStoredChanges waits for the target."""
         event: Event
         if isinstance(command, FindChanges):
             event = found_in_memory(command, self._recent())
@@ -268,35 +276,35 @@ class ChangesPort(_TargetPort):
         else:
             super().submit(command)
             return
-        self._clock.call_after(_TALKING[0], self._process.post, event)
+        self._clock.call_after(_REQUEST_SECONDS[0], self._process.post, event)
 
-    def _answer(self, command: Command) -> Event:
+    def _execute(self, command: Command) -> Event:
         assert isinstance(command, FindStoredChanges)
-        return found_at_target(command, self._open(), self._recent())
+        return found_at_target(command, self._open_repository(), self._recent())
 
     def _read(self, command: PublishChanges) -> Iterable[Revision]:
-        return published_revisions(command, self._open, self._recent())
+        return published_revisions(command, self._open_repository, self._recent())
 
-    def _open(self) -> BackupRepository:
+    def _open_repository(self) -> BackupRepository:
         if self._storage.stalled or self._storage.cutting:
             raise TargetFailed("the connection was cut")
         return self._repository
 
 
 class RestorePort(_TargetPort):
-    """For the backup that is restored: found, read back, and lent, one at a time."""
+    """The port that finds, verifies and publishes the backup for a restore."""
 
     carries_out: tuple[type, ...] = (CheckBackup, PublishSnapshot, UnpublishSnapshot)
     reads = (CheckBackup,)
 
     def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
-        """`recent` gives the part of the change log that is in memory."""
+        """Create the port.  `recent` returns the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
-        self._made: tuple[RestorePoint, Snapshot] | None = None
+        self._rebuilt: tuple[RestorePoint, Snapshot] | None = None
 
     def submit(self, command: Command, /) -> None:
-        """An address is made invalid at once."""
+        """Queue `command`.  UnpublishSnapshot invalidates the URL at once."""
         if isinstance(command, UnpublishSnapshot):
             self._process.end_loan()
         super().submit(command)
@@ -305,35 +313,40 @@ class RestorePort(_TargetPort):
         super().close()
         self._process.end_loan()
 
-    def _answer(self, command: Command) -> Event:
+    def _execute(self, command: Command) -> Event:
         if isinstance(command, PublishSnapshot):
-            return self._lend(command)
+            return self._publish_snapshot(command)
         if isinstance(command, UnpublishSnapshot):
             return CommandDone(command=command)
         assert isinstance(command, CheckBackup)
         return self._check(command)
 
     def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        self._made = None
+        self._rebuilt = None
         if self._storage.cutting:
             raise TargetFailed("the connection was cut")
-        answer, made = find_moment(self._process.world, command, self._repository, self._recent())
-        if made is not None and isinstance(answer, BackupChecked):
-            self._made = answer.point, made
+        answer, snapshot = find_moment(
+            self._process.world, command, self._repository, self._recent()
+        )
+        if snapshot is not None and isinstance(answer, BackupChecked):
+            self._rebuilt = answer.point, snapshot
         return answer
 
-    def _lend(self, command: PublishSnapshot) -> Event:
-        point, made = self._moved(command) if command.point.moment else (command.point, None)
-        url = self._process.lend(point.name, command.seconds, made=made)
+    def _publish_snapshot(self, command: PublishSnapshot) -> Event:
+        point, snapshot = (
+            self._point_in_time_snapshot(command) if command.point.moment else (command.point, None)
+        )
+        url = self._process.lend(point.name, command.seconds, rebuilt_snapshot=snapshot)
         return SnapshotPublished(point=point, url=url)
 
-    def _moved(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
-        """The snapshot of a moment.  If another scheduler has checked it, it is made again."""
-        point, known = command.point, self._made[0] if self._made is not None else None
-        if known is None or (known.name, known.moment) != (point.name, point.moment):
+    def _point_in_time_snapshot(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
+        """Return the restore point and its snapshot.  Build it unless this process already has."""
+        point = command.point
+        cached = self._rebuilt[0] if self._rebuilt is not None else None
+        if cached is None or (cached.name, cached.moment) != (point.name, point.moment):
             source = Source(name=point.name, at=point.moment)
-            again = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
-            if isinstance(answer := self._check(again), BackupDamaged):
+            check = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
+            if isinstance(answer := self._check(check), BackupDamaged):
                 raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
-        assert self._made is not None
-        return evolve(self._made[0], closed=point.closed), self._made[1]
+        assert self._rebuilt is not None
+        return evolve(self._rebuilt[0], closed=point.closed), self._rebuilt[1]

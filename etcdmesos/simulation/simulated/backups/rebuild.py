@@ -1,4 +1,4 @@
-"""Makes the simulated snapshot of a moment: the counterpart of `adapters.backups.rebuild`."""
+"""Builds a point-in-time snapshot: the simulated counterpart of `adapters.backups.rebuild`."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ __all__ = ["find_moment"]
 def find_moment(
     world: World, command: CheckBackup, repository: BackupRepository, recent: Segment | None = None
 ) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
-    """The real answer to `command`, and the snapshot that was made for it with the change log, if
-    one was.  Raises TargetFailed."""
+    """Run the real backup check, and return its result and the snapshot that it built, if any.
+
+    Raises TargetFailed.
+    """
     assert world.storage is not None
     builder = _Builder(world.storage, repository)
     answer = world.cores.checked(command, repository, built=builder, recent=recent)
@@ -37,7 +39,7 @@ def find_moment(
 
 
 class _Builder:
-    """A Builder.  The users stay as they are in the backup."""
+    """A simulated snapshot builder.  etcd's users stay as they are in the backup."""
 
     def __init__(self, storage: Storage, repository: BackupRepository) -> None:
         self._storage = storage
@@ -45,8 +47,12 @@ class _Builder:
         self.made: Snapshot | None = None
 
     def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
-        """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
-        base, storage = plan.base, self._storage
+        """Move the base backup to the plan's revision, and keep that snapshot in `result`.
+
+        Raises Damaged, LogBroken, NoSuchBackup and TargetFailed.
+        """
+        base = plan.base
+        storage = self._storage
         self._repository.check(base, seconds=seconds)
         self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT_SUFFIX))
         revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
@@ -55,6 +61,8 @@ class _Builder:
         if revision < snapshot.state.compacted:
             raise not_covered_error(Moment(revision=plan.revision), [plan.log])
         written = keys_in(plan.log.revisions(snapshot.revision, revision))
-        self.made = made = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
-        storage.built.add(made.sha256)
-        return Rebuilt(revision=revision, size=len(made.content), sha256=made.sha256, changed=True)
+        self.made = rebuilt = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
+        storage.built.add(rebuilt.sha256)
+        return Rebuilt(
+            revision=revision, size=len(rebuilt.content), sha256=rebuilt.sha256, changed=True
+        )

@@ -14,18 +14,18 @@ __all__ = ["Filed", "Segments", "keys_in", "revision_of"]
 
 
 def revision_of(number: int, key: str) -> Revision:
-    """A simulated write: one put, whose entry is its key."""
+    """Return the change log revision of a simulated put, whose entry is only its key."""
     return Revision(number, 0.0, (Change(deleted=False, entry=key.encode()),))
 
 
 def keys_in(revisions: Iterable[Revision]) -> dict[int, str]:
-    """By revision, the key that it wrote."""
-    return {one.number: one.changes[0].entry.decode() for one in revisions}
+    """Return the key that each revision wrote, by revision number."""
+    return {revision.number: revision.changes[0].entry.decode() for revision in revisions}
 
 
 @frozen
 class Filed:
-    """A segment that arrived complete."""
+    """A complete segment and its location at the target."""
 
     folder: str
     file: str
@@ -37,50 +37,52 @@ class Segments:
     """All subfolders of one cluster's folder."""
 
     files: dict[str, dict[str, bytes]] = field(factory=dict)
-    """By folder and name."""
-    _filed: dict[tuple[str, str], Filed] = field(factory=dict)
-    """Those that the product has stored and neither deleted nor marked as suspect."""
-    _spoiled: set[tuple[str, str]] = field(factory=set)
+    """The files' contents, by folder and file name."""
+    _stored: dict[tuple[str, str], Filed] = field(factory=dict)
+    """The segments that a scheduler has stored and neither deleted nor marked as suspect."""
+    _damaged: set[tuple[str, str]] = field(factory=set)
 
     def put(self, folder: str, file: str, content: bytes) -> Filed | None:
-        """Store a file; None unless it is a complete segment."""
+        """Store a file.  Return its segment, or None if it is not a complete segment."""
         self.remove(folder, file)
         self.files.setdefault(folder, {})[file] = content
-        self._filed.pop((folder, file.removesuffix(SUSPECT)), None)
-        segment = _decoded(file, content)
+        self._stored.pop((folder, file.removesuffix(SUSPECT)), None)
+        segment = _try_decode(file, content)
         if segment is None:
             return None
-        filed = self._filed[folder, file] = Filed(folder, file, segment)
-        return filed
+        stored = self._stored[folder, file] = Filed(folder, file, segment)
+        return stored
 
     def remove(self, folder: str, file: str) -> None:
         """Delete a file, if it is there."""
         self.files.get(folder, {}).pop(file, None)
-        self._filed.pop((folder, file), None)
-        self._spoiled.discard((folder, file))
+        self._stored.pop((folder, file), None)
+        self._damaged.discard((folder, file))
 
     def remove_folder(self, folder: str) -> None:
         """Delete a folder with all its files."""
         self.files.pop(folder, None)
-        self._filed = {at: one for at, one in self._filed.items() if one.folder != folder}
+        self._stored = {
+            path: stored for path, stored in self._stored.items() if stored.folder != folder
+        }
 
-    def spoil(self, filed: Filed, *, gone: bool) -> None:
-        """A fault deletes a segment, or changes a byte of it."""
-        self._spoiled.add((filed.folder, filed.file))
-        content = self.files[filed.folder].pop(filed.file)
+    def spoil(self, stored: Filed, *, gone: bool) -> None:
+        """Flip a bit of a segment's file, or delete the file if `gone`."""
+        self._damaged.add((stored.folder, stored.file))
+        content = self.files[stored.folder].pop(stored.file)
         if not gone:
-            self.files[filed.folder][filed.file] = content[:-1] + bytes([content[-1] ^ 1])
+            self.files[stored.folder][stored.file] = content[:-1] + bytes([content[-1] ^ 1])
 
     def stored(self) -> list[Filed]:
-        """Those that would be there if no fault had damaged any, in the order of their arrival."""
-        return list(self._filed.values())
+        """Return the segments in order of arrival, including those that faults have damaged."""
+        return list(self._stored.values())
 
     def sound(self) -> list[Filed]:
-        """Those that are there and undamaged, in the order of their arrival."""
-        return [one for at, one in self._filed.items() if at not in self._spoiled]
+        """Return the undamaged segments in order of arrival."""
+        return [stored for path, stored in self._stored.items() if path not in self._damaged]
 
 
-def _decoded(file: str, content: bytes) -> Segment | None:
+def _try_decode(file: str, content: bytes) -> Segment | None:
     extent = Extent.from_file_name(file)
     try:
         cluster_id = json.loads(content.partition(b"\n")[0])["cluster_id"]

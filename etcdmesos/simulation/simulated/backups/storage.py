@@ -1,7 +1,7 @@
-"""The place where backups lie: files by name, on a server that may misbehave.
+"""The simulated backup target: a file server that faults can make misbehave.
 
-What is stored there is what was sent, unless the server is made to do otherwise.  Whoever watches
-is told of every manifest that is written and of every backup that is removed.
+A backup is committed once its manifest is written.  A `StorageWatcher` is notified of every
+manifest that is written and every backup that is removed.
 """
 
 from __future__ import annotations
@@ -42,130 +42,133 @@ __all__ = ["PARTY", "UNIX_START", "Storage", "StorageWatcher", "Taken", "TargetF
 PARTY = "backups"
 CLUSTER = "simulated"
 UNIX_START = 1_795_000_000.0
-"""What clocks on walls say when a world begins; all of them are right."""
+"""The Unix time at which a simulation starts.  All wall clocks are accurate."""
 HOUR = 3600.0
 FOREIGN = "0f0e0d0c"
 """The origin of another framework's backups, of the same cluster name."""
 EARLIER = "1f1e1d1c"
-"""That of the cluster from whose backups a new one begins."""
+"""The origin of an earlier cluster, from whose backups the new one is restored."""
 
 
 @frozen(kw_only=True)
 class Taken:
-    """What is true of a snapshot that was sent, by the SHA-256 of all of it."""
+    """The facts about an uploaded snapshot, against which oracles check its manifest."""
 
     snapshot: Snapshot
     learner: bool
-    """It was taken of a learner."""
+    """Whether the snapshot was taken from a learner."""
     at: float = 0.0
 
 
 @frozen(kw_only=True, eq=False)
 class Loan:
-    """A backup's snapshot, passed on by a scheduler to whoever knows the address."""
+    """A snapshot or a part of the change log that a scheduler serves at a temporary URL."""
 
     name: str
     lender: str
-    """The scheduler's machine."""
     until: float
     clock: ProcessClock
-    """Of the scheduler's process."""
-    made: Snapshot | None = None
-    """What the scheduler has made of the backup with the change log, and lends instead."""
+    """The clock of the scheduler's process."""
+    rebuilt_snapshot: Snapshot | None = None
+    """The snapshot built from the backup and the change log, if that is served instead."""
     revisions: Callable[[], Iterable[Revision]] | None = None
-    """Reads the revisions of the change log that it lends instead."""
+    """A function that reads change log revisions, if those are served instead."""
 
 
 @lru_cache(maxsize=1024)
-def _decoded(content: bytes, name: str) -> Manifest:
+def _decode_manifest(content: bytes, name: str) -> Manifest:
     return decode(content, CLUSTER, name)
 
 
 class StorageWatcher(Protocol):
-    """Told of what becomes of backups."""
+    """An observer of the changes at the backup target."""
 
     def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
-        """A manifest was written; `taken` is None when what lies beside it is not what it says."""
+        """Record a new manifest.  `taken` is None if the stored snapshot does not match it."""
         ...
 
     def backup_found(self, manifest: Manifest) -> None:
-        """It lay there before the world began, and is whole."""
+        """Record an intact backup that existed before the simulation started."""
         ...
 
     def backup_removed(self, removed: BackupRemoved) -> None:
-        """A backup stops counting, or a snapshot goes that never did."""
+        """Record the removal of a committed backup, or of a snapshot without a manifest."""
         ...
 
     def segment_stored(self, filed: Filed) -> None:
-        """A complete segment has arrived."""
+        """Record that a complete segment was stored."""
         ...
 
     def folder_removed(self, folder: str) -> None:
-        """A folder of segments is about to be deleted."""
+        """Record that a folder of segments is about to be deleted."""
         ...
 
 
 @define(eq=False)
 class Storage:
-    """One cluster's folder."""
+    """One cluster's folder at the backup target, and the faults that are active there."""
 
     clock: Clock = field(repr=False)
     network: Network = field(repr=False)
     random: Random = field(repr=False)
-    """Of its own, so that what it draws shifts nothing else."""
+    """A separate generator, so that backups do not shift other random draws."""
     watcher: StorageWatcher = field(repr=False)
     inherited: bool = False
-    """What lies there at first is of an earlier cluster, not of this one."""
+    """Whether the initial backups belong to an earlier cluster instead of this one."""
     keeps_partial: bool = False
-    """What is cut off half-way stays, under the name that the whole would have."""
+    """Whether an interrupted upload leaves a partial file under the final name."""
     refusing: bool = False
     stalled: bool = False
-    """It takes connections, and says nothing."""
+    """Whether the server accepts connections but never responds."""
     bare: bool = False
-    """Its file system is not mounted.  The mount point is empty, and only root may write to it."""
+    """Whether the file system is unmounted, which leaves an empty, unwritable mount point."""
     full: bool = False
     cutting: bool = False
-    """Connections over which a snapshot is sent break."""
+    """Whether connections break while they transfer a snapshot."""
     truncating: bool = False
-    """It says that it has all of a snapshot, and has half of it."""
+    """Whether the server confirms an upload but stores only half of it."""
     mute: bool = False
-    """It does what is asked, and its answer is often lost."""
+    """Whether half of the responses to successful writes and deletes are lost."""
     loans: dict[str, Loan] = field(factory=dict)
-    """By address: what schedulers lend to executors."""
+    """The downloads that schedulers have published for executors, by URL."""
     built: set[str] = field(factory=set)
-    """The SHA-256 of each snapshot that was made of a backup with the change log."""
+    """The SHA-256 of each snapshot that was built from a backup and the change log."""
     segments: Segments = field(factory=Segments)
     _files: dict[str, bytes] = field(factory=dict)
-    _taken: dict[str, Taken] = field(factory=dict)
+    _uploads: dict[str, Taken] = field(factory=dict)
     _removed: set[str] = field(factory=set)
-    """Backups that counted once."""
-    _spoiled: set[str] = field(factory=set)
-    """Backups that were whole when they began to count."""
-    _began: bool = False
+    """The names of the committed backups whose removal has been reported."""
+    _damaged: set[str] = field(factory=set)
+    """The names of the backups that a fault damaged after they were committed."""
+    _has_initial_files: bool = False
 
     @property
     def unix_time(self) -> float:
         return UNIX_START + self.clock.now
 
     def heal(self) -> None:
-        """It behaves from now on."""
+        """End all faults of the server."""
         self.refusing = self.stalled = self.full = self.bare = False
         self.cutting = self.truncating = self.mute = False
 
-    def note(self, taken: Taken) -> None:
-        """Know what is true of a snapshot that is sent."""
-        self._taken[taken.snapshot.sha256] = taken
+    def note(self, upload: Taken) -> None:
+        """Remember a snapshot that is being uploaded, by its SHA-256."""
+        self._uploads[upload.snapshot.sha256] = upload
 
     def begin(self, origin: str) -> None:
-        """Once: what lies there already, of days before, of others, and of the operator."""
-        if self._began:
+        """Create, once, the files that predate the simulation.
+
+        These are an operator's file, another framework's backup, and at random some old backups of
+        `origin` and a partial upload.
+        """
+        if self._has_initial_files:
             return
-        self._began = True
+        self._has_initial_files = True
         origin = EARLIER if self.inherited else origin
         self._files["read-me.txt"] = b"the operator's"
-        self._put_old(FOREIGN, 30 * HOUR)
+        self._add_old_backup(FOREIGN, 30 * HOUR)
         for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
-            self._put_old(origin, (6 * number + 1.5) * HOUR)
+            self._add_old_backup(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
             self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT_SUFFIX}"] = b"half"
 
@@ -173,8 +176,10 @@ class Storage:
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self.unix_time - age))
         return make_backup_name(stamp, origin, 0, 1)
 
-    def _put_old(self, origin: str, age: float) -> None:
-        name, state = self._old_name(origin, age), State()
+    def _add_old_backup(self, origin: str, age: float) -> None:
+        """Store an intact backup of `origin` that is `age` seconds old."""
+        name = self._old_name(origin, age)
+        state = State()
         state.put_ahead(1, f"before-{origin}-{age:g}", 1)
         snapshot = Snapshot(state, member_id=1, cluster_id=1)
         manifest = Manifest(
@@ -199,85 +204,85 @@ class Storage:
         }
         self.watcher.backup_found(manifest)
 
-    # What people and rot do to it
+    # Access for operators, oracles and faults
 
     def sound_ones(self, origin: str = "") -> tuple[Manifest, ...]:
-        """Those that count and are whole, oldest first; of one framework, or of all ("")."""
-        ours = [m for m in self.manifests() if origin in ("", origin_in(m.name))]
-        return tuple(manifest for manifest in ours if self._sound(manifest))
+        """Return the intact committed backups of `origin` ("" for all), oldest first."""
+        matching = [m for m in self.manifests() if origin in ("", origin_in(m.name))]
+        return tuple(manifest for manifest in matching if self._intact_upload(manifest))
 
     def snapshots(self) -> dict[str, Snapshot]:
-        """By name, what those hold that count and are whole."""
-        sound = ((manifest.name, self._sound(manifest)) for manifest in self.manifests())
-        return {name: taken.snapshot for name, taken in sound if taken is not None}
+        """Return the snapshots of the intact committed backups, by backup name."""
+        uploads = ((manifest.name, self._intact_upload(manifest)) for manifest in self.manifests())
+        return {name: upload.snapshot for name, upload in uploads if upload is not None}
 
     def was_sent(self, snapshot: Snapshot) -> bool:
-        """Whether a backup was made of this snapshot, or it of a backup and the change log."""
-        return snapshot.sha256 in self._taken or snapshot.sha256 in self.built
+        """Return whether `snapshot` was uploaded, or built from a backup and the change log."""
+        return snapshot.sha256 in self._uploads or snapshot.sha256 in self.built
 
     def counted(self) -> list[tuple[Manifest, Snapshot]]:
-        """The backups that count, with what they held then, even if a fault has damaged them."""
-        known = (one for one in self.manifests() if one.sha256 in self._taken)
-        return [(one, self._taken[one.sha256].snapshot) for one in known]
+        """Return each committed backup with its original snapshot, even if it is damaged now."""
+        known = (manifest for manifest in self.manifests() if manifest.sha256 in self._uploads)
+        return [(manifest, self._uploads[manifest.sha256].snapshot) for manifest in known]
 
     def manifests(self) -> list[Manifest]:
-        """Of all backups that count, oldest first."""
+        """Return the manifests of all committed backups, oldest first."""
         names = sorted(
             name for file in self._files if (name := backup_name_of_file(file, MANIFEST_SUFFIX))
         )
-        return [_decoded(self._files[name + MANIFEST_SUFFIX], name) for name in names]
+        return [_decode_manifest(self._files[name + MANIFEST_SUFFIX], name) for name in names]
 
     def spoil(self, name: str, *, gone: bool) -> None:
-        """A snapshot that counts is gone, or is not any more what was put there."""
-        self._spoiled.add(name)
+        """Corrupt the snapshot of a committed backup, or delete it if `gone`."""
+        self._damaged.add(name)
         if gone:
             del self._files[name + SNAPSHOT_SUFFIX]
         else:
             self._files[name + SNAPSHOT_SUFFIX] = b"rubbish" + self._files[name + SNAPSHOT_SUFFIX]
 
     def snapshot(self, content: bytes) -> Snapshot:
-        """The one that this is the content of."""
-        return self._taken[hashlib.sha256(content).hexdigest()].snapshot
+        """Return the uploaded snapshot whose file has this content."""
+        return self._uploads[hashlib.sha256(content).hexdigest()].snapshot
 
-    # Files.  What follows raises TargetFailed; what was done before that stays done.
+    # File operations.  They may raise TargetFailed even after they have taken effect.
 
-    def reach(self, party: str) -> None:
-        """Talk to the server about a file."""
-        if not self.lists_for(party):
+    def reach(self, endpoint: str) -> None:
+        """Raise TargetFailed unless `endpoint` can access the files now."""
+        if not self.lists_for(endpoint):
             raise NotThere("no such file or directory")
 
-    def lists_for(self, party: str) -> bool:
-        """Ask the server for a listing, and return whether that shows the files."""
-        if not self.network.connected(party, PARTY):
+    def lists_for(self, endpoint: str) -> bool:
+        """Return whether a listing shows the files.  Raises TargetFailed if the request fails."""
+        if not self.network.connected(endpoint, PARTY):
             raise TargetFailed("no connection")
         if self.refusing:
             raise TargetFailed("refused with 503")
         return not self.bare
 
     def answer(self) -> None:
-        """Hear from the server that it is done."""
+        """Raise TargetFailed for half of the responses while the `mute` fault is active."""
         if self.mute and self.random.random() < 0.5:
             raise TargetFailed("the connection was cut before the answer was complete")
 
     def names(self) -> tuple[str, ...]:
-        """Of all files."""
+        """Return the names of all files, sorted."""
         return tuple(sorted(self._files))
 
     def content(self, file: str) -> bytes:
-        """Of one file."""
+        """Return the content of `file`.  Raises TargetFailed if it does not exist."""
         if file not in self._files:
             raise TargetFailed(f"reading {file}: refused with 404")
         return self._files[file]
 
     def put_snapshot(self, file: str, content: bytes) -> None:
-        """All of a snapshot has arrived."""
+        """Store a snapshot whose upload has completed."""
         if self.full:
             raise TargetFailed("refused with 507")
         self._files[file] = content[: len(content) // 2] if self.truncating else content
         self.answer()
 
     def cut(self, file: str, content: bytes) -> None:
-        """A part of a snapshot has arrived, and no more will."""
+        """Handle an interrupted upload, which leaves half of the file if `keeps_partial`."""
         if self.keeps_partial and file not in self._files:
             self._files[file] = content[: len(content) // 2]
 
@@ -288,45 +293,46 @@ class Storage:
         self._files[file] = content
         if name := backup_name_of_file(file, MANIFEST_SUFFIX):
             manifest = decode(content, CLUSTER, name)
-            self.watcher.backup_counts(manifest, self._sound(manifest))
+            self.watcher.backup_counts(manifest, self._intact_upload(manifest))
         self.answer()
 
     def remove(self, file: str, *, abandoned: bool = False) -> None:
-        """Take a file away, if it is there."""
+        """Delete `file` if it exists, and report its backup's removal to the watcher."""
         name = backup_name_of_file(file, MANIFEST_SUFFIX) or backup_name_of_file(
             file, SNAPSHOT_SUFFIX
         )
-        counted = name + MANIFEST_SUFFIX in self._files
-        there = self._files.pop(file, None) is not None
-        # A snapshot whose manifest went before it is part of what was told then.
-        if there and name and name not in self._removed:
-            self._removed |= {name} if counted else set()
+        committed = name + MANIFEST_SUFFIX in self._files
+        existed = self._files.pop(file, None) is not None
+        # Report a backup only once, although both its manifest and its snapshot are deleted.
+        if existed and name and name not in self._removed:
+            self._removed |= {name} if committed else set()
             self.watcher.backup_removed(
                 BackupRemoved(
                     name=name,
                     age=self.unix_time - taken_at(name),
-                    counted=counted,
+                    counted=committed,
                     abandoned=abandoned,
                     left=tuple(
-                        one
-                        for one in self.manifests()
-                        if one.name in self._spoiled or self._sound(one)
+                        manifest
+                        for manifest in self.manifests()
+                        if manifest.name in self._damaged or self._intact_upload(manifest)
                     ),
                 )
             )
         self.answer()
 
-    def _sound(self, manifest: Manifest) -> Taken | None:
+    def _intact_upload(self, manifest: Manifest) -> Taken | None:
+        """Return the upload that `manifest` describes, or None if the stored snapshot differs."""
         content = self._files.get(manifest.name + SNAPSHOT_SUFFIX, b"")
         sha256 = hashlib.sha256(content).hexdigest()
         if (len(content), sha256) != (manifest.size, manifest.sha256):
             return None
-        return self._taken.get(sha256)
+        return self._uploads.get(sha256)
 
 
 @frozen
 class TargetFrom:
-    """A Target: the storage, as a party on the network has it."""
+    """A Target that accesses the storage from one network endpoint."""
 
     storage: Storage
     party: str
@@ -376,7 +382,7 @@ class TargetFrom:
 
 @frozen
 class FolderFrom(TargetFrom):
-    """A Target: a subfolder, which takes only what a scheduler writes itself."""
+    """A Target for a change log subfolder, to which only schedulers write."""
 
     folder: str
 
@@ -397,9 +403,9 @@ class FolderFrom(TargetFrom):
         storage.reach(self.party)
         if storage.full:
             raise TargetFailed("refused with 507")
-        kept = content[: len(content) // 2] if storage.truncating else content
-        if (filed := storage.segments.put(self.folder, file, kept)) is not None:
-            storage.watcher.segment_stored(filed)
+        stored_content = content[: len(content) // 2] if storage.truncating else content
+        if (segment := storage.segments.put(self.folder, file, stored_content)) is not None:
+            storage.watcher.segment_stored(segment)
         storage.answer()
 
     def delete(self, file: str) -> None:

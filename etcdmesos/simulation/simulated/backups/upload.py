@@ -1,7 +1,6 @@
-"""An executor's way to where backups lie, in the simulation: the counterpart of
-`adapters.backups.upload`.
+"""An executor's backup transfers: the counterparts of `adapters.backups.upload` and `download`.
 
-A snapshot is of one moment, and sent over some seconds, in which everything may happen.
+A snapshot is taken at one instant, but its transfer takes seconds, during which faults can occur.
 """
 
 from __future__ import annotations
@@ -36,15 +35,15 @@ __all__ = ["NoUploadPort", "UploadPort", "download", "download_changes"]
 
 
 SNAPSHOT_WITHIN = 20.0
-_SECONDS = (0.3, 9.0)
-"""That a snapshot takes to be sent, between these."""
-_PIECE = 0.5
-"""Seconds between two looks at what is under way."""
+_TRANSFER_SECONDS = (0.3, 9.0)
+"""The range of the time that a transfer takes."""
+_STEP_SECONDS = 0.5
+"""The interval at which a transfer advances and checks for faults."""
 
 
 @define(eq=False)
 class _Sending:
-    """One that is under way."""
+    """An upload in progress."""
 
     command: SendBackup
     begun: float
@@ -53,11 +52,10 @@ class _Sending:
     revision: int = 0
     term: int = 0
     etcd: EtcdProcess | None = None
-    """None for a snapshot that was kept."""
+    """The process that streams the snapshot, or None if a saved file is uploaded."""
     left: float = 0.0
-    """Seconds that it takes still."""
     idle: float = 0.0
-    """For how long nothing has moved."""
+    """The time since the last progress."""
 
     @property
     def file(self) -> str:
@@ -77,7 +75,7 @@ class NoUploadPort:
         self._post(CommandFailed(command=command, reason="this is not simulated"))
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing: no resources are held."""
 
 
 class UploadPort:
@@ -94,207 +92,226 @@ class UploadPort:
         self._sandbox = container.sandbox
         self._post = post
         self._client = EtcdClient(container.host.network, container.host.name, SNAPSHOT_WITHIN)
-        self._under_way: _Sending | None = None
+        self._current_upload: _Sending | None = None
         self._closed = False
 
     def submit(self, command: Command, /) -> None:
-        """Begin or stop."""
+        """Start or stop an upload.  Only one runs at a time."""
         if isinstance(command, StopBackup):
-            if self._under_way is not None and self._under_way.command.name == command.name:
-                self._under_way.stopped = True
+            if (
+                self._current_upload is not None
+                and self._current_upload.command.name == command.name
+            ):
+                self._current_upload.stopped = True
             self._post(CommandDone(command=command))
         elif isinstance(command, SendBackup):
-            if self._under_way is not None:
+            if self._current_upload is not None:
                 reason = "another backup is being ended still"
                 self._post(CommandFailed(command=command, reason=reason))
                 return
-            self._under_way = sending = _Sending(command, self._storage.clock.now)
-            self._begin(sending)
+            self._current_upload = upload = _Sending(command, self._storage.clock.now)
+            self._begin(upload)
 
     def close(self) -> None:
-        """The executor's process ends, and its connections with it."""
+        """Abort the upload in progress, because the executor exits."""
         self._closed = True
-        if self._under_way is not None and self._under_way.content:
-            self._storage.cut(self._under_way.file, self._under_way.content)
+        if self._current_upload is not None and self._current_upload.content:
+            self._storage.cut(self._current_upload.file, self._current_upload.content)
 
-    def _begin(self, sending: _Sending) -> None:
-        command = sending.command
+    def _begin(self, upload: _Sending) -> None:
+        """Upload the saved snapshot that the command names, or else ask etcd for its status."""
+        command = upload.command
         if command.kept is not None:
-            found = self._host.disk.read(f"{self._sandbox}/{command.kept.path}")
-            if not isinstance(found, Snapshot) or found.sha256 != command.kept.sha256:
-                self._fail(sending, "it is not what was kept")
+            snapshot = self._host.disk.read(f"{self._sandbox}/{command.kept.path}")
+            if not isinstance(snapshot, Snapshot) or snapshot.sha256 != command.kept.sha256:
+                self._fail(upload, "it is not what was kept")
                 return
-            sending.revision, sending.term = command.kept.revision, command.kept.term
-            self._stream(sending, found)
+            upload.revision, upload.term = command.kept.revision, command.kept.term
+            self._start_transfer(upload, snapshot)
             return
-        patient = evolve(self._client, timeout=command.idle_seconds)
-        patient.status(command.client_url, self._or_fail(sending, self._answered))
+        client = evolve(self._client, timeout=command.idle_seconds)
+        client.status(command.client_url, self._or_fail(upload, self._request_snapshot))
 
     def _or_fail(
-        self, sending: _Sending, go_on: Callable[[_Sending, Any], None]
+        self, upload: _Sending, on_success: Callable[[_Sending, Any], None]
     ) -> Callable[[Any], None]:
+        """Return a callback that fails `upload` on an error, and otherwise calls `on_success`."""
+
         def answered(answer: Any) -> None:
             if isinstance(answer, GatewayError):
-                self._fail(sending, str(answer))
+                self._fail(upload, str(answer))
             else:
-                go_on(sending, answer)
+                on_success(upload, answer)
 
         return answered
 
-    def _answered(self, sending: _Sending, health: MemberHealth) -> None:
+    def _request_snapshot(self, upload: _Sending, health: MemberHealth) -> None:
         if not health.serving_voter:
-            self._fail(sending, "etcd is no voter that knows a leader")
+            self._fail(upload, "etcd is no voter that knows a leader")
             return
-        sending.revision, sending.term = health.revision, health.term
-        url = sending.command.client_url
-        sending.etcd = next((p for p in self._etcds if p.options.client_url == url), None)
-        streams = evolve(self._client, user=bool(sending.command.user_token))
-        streams.snapshot(url, self._or_fail(sending, self._stream))
+        upload.revision, upload.term = health.revision, health.term
+        url = upload.command.client_url
+        upload.etcd = next((p for p in self._etcds if p.options.client_url == url), None)
+        client = evolve(self._client, user=bool(upload.command.user_token))
+        client.snapshot(url, self._or_fail(upload, self._start_transfer))
 
-    def _stream(self, sending: _Sending, snapshot: Snapshot) -> None:
-        sending.content = snapshot.content
+    def _start_transfer(self, upload: _Sending, snapshot: Snapshot) -> None:
+        upload.content = snapshot.content
         learner = snapshot.member_id in snapshot.state.learners
         self._storage.note(Taken(snapshot=snapshot, learner=learner, at=self._storage.clock.now))
-        sending.left = self._storage.random.uniform(*_SECONDS)
-        self._go_on(sending)
+        upload.left = self._storage.random.uniform(*_TRANSFER_SECONDS)
+        self._advance(upload)
 
-    def _go_on(self, sending: _Sending) -> None:
-        """Look how it goes, now and then."""
+    def _advance(self, upload: _Sending) -> None:
+        """Advance the upload by one step: abort it, wait, finish it, or report progress."""
         if self._closed:
             return
-        storage, command = self._storage, sending.command
-        if reason := self._cut_off(sending):
-            storage.cut(sending.file, sending.content)
-            self._fail(sending, reason)
+        storage = self._storage
+        command = upload.command
+        if reason := self._abort_reason(upload):
+            storage.cut(upload.file, upload.content)
+            self._fail(upload, reason)
             return
         connected = storage.network.connected(self._host.name, PARTY)
         if storage.stalled or not connected:
-            sending.idle += _PIECE
-        elif sending.left <= 0.0:
-            self._finish(sending)
+            upload.idle += _STEP_SECONDS
+        elif upload.left <= 0.0:
+            self._finish(upload)
             return
         else:
-            sending.idle, sending.left = 0.0, sending.left - _PIECE
-            size = len(sending.content)
+            upload.idle = 0.0
+            upload.left -= _STEP_SECONDS
+            size = len(upload.content)
             self._post(BackupMoved(name=command.name, sent=size // 2, size=size))
-        storage.clock.call_after(_PIECE, self._go_on, sending)
+        storage.clock.call_after(_STEP_SECONDS, self._advance, upload)
 
-    def _cut_off(self, sending: _Sending) -> str:
-        """Why it ends here; "" when it goes on."""
-        storage, command = self._storage, sending.command
-        if sending.stopped:
+    def _abort_reason(self, upload: _Sending) -> str:
+        """Return why the upload fails now, or "" if it continues."""
+        storage = self._storage
+        command = upload.command
+        if upload.stopped:
             return "it was stopped"
-        if storage.clock.now >= sending.begun + command.seconds:
+        if storage.clock.now >= upload.begun + command.seconds:
             return "it took too long altogether"
-        if sending.idle >= command.idle_seconds:
+        if upload.idle >= command.idle_seconds:
             return "the target takes no more"
         if storage.bare:
             return "no such file or directory"
         if storage.refusing:
             return "the target refuses it with 503"
-        if storage.cutting and sending.left < _SECONDS[1] / 2:
+        if storage.cutting and upload.left < _TRANSFER_SECONDS[1] / 2:
             return "the connection was cut"
-        if sending.etcd is not None and not sending.etcd.running:
+        if upload.etcd is not None and not upload.etcd.running:
             return "no snapshot from etcd: the connection was cut"
         return ""
 
-    def _finish(self, sending: _Sending) -> None:
+    def _finish(self, upload: _Sending) -> None:
         try:
-            self._storage.put_snapshot(sending.file, sending.content)
+            self._storage.put_snapshot(upload.file, upload.content)
         except TargetFailed as error:
-            self._fail(sending, str(error))
+            self._fail(upload, str(error))
             return
-        self._under_way = None
+        self._current_upload = None
         self._post(
             BackupSent(
-                name=sending.command.name,
-                size=len(sending.content),
-                sha256=hashlib.sha256(sending.content).hexdigest(),
+                name=upload.command.name,
+                size=len(upload.content),
+                sha256=hashlib.sha256(upload.content).hexdigest(),
                 tags=("tag",),
-                revision=sending.revision,
-                term=sending.term,
+                revision=upload.revision,
+                term=upload.term,
             )
         )
 
-    def _fail(self, sending: _Sending, reason: str) -> None:
-        self._under_way = None
+    def _fail(self, upload: _Sending, reason: str) -> None:
+        self._current_upload = None
         if not self._closed:
-            self._post(CommandFailed(command=sending.command, reason=reason))
+            self._post(CommandFailed(command=upload.command, reason=reason))
 
 
-# An executor's way to the backup that it restores, in the simulation: the counterpart of
-#
-# `adapters.backups.download`.
-#
-# It comes through the scheduler that lends it, over some seconds, in which everything may happen.
+# Downloads.  An executor fetches from the temporary URL that a scheduler has published.
 
 
 def download(
-    command: FetchSnapshot, storage: Storage, party: str, go_on: Callable[[], None]
+    command: FetchSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
 ) -> Generator[float, None, Snapshot]:
-    """Yields the seconds that each part takes, and returns the snapshot that was ordered.
+    """Download a snapshot.  Yield the seconds that each step takes, and return the snapshot.
 
-    `go_on` ends it by raising.  Raises OfflineFailure.
+    Raises OfflineFailure.
     """
-    loan = yield from _transfer(command, storage, party, go_on)
-    return _whole(command, storage, loan)
+    published = yield from _transfer(command, storage, endpoint, raise_if_cancelled)
+    return _verified_snapshot(command, storage, published)
 
 
 def download_changes(
-    order: ExtendSnapshot, storage: Storage, party: str, go_on: Callable[[], None]
+    order: ExtendSnapshot, storage: Storage, endpoint: str, raise_if_cancelled: Callable[[], None]
 ) -> Generator[float, None, dict[int, str]]:
-    """The same for revisions of the change log; returns the key of each."""
-    loan = yield from _transfer(order, storage, party, go_on)
-    assert loan.revisions is not None
+    """Download change log revisions like `download`, and return their keys by revision."""
+    published = yield from _transfer(order, storage, endpoint, raise_if_cancelled)
+    assert published.revisions is not None
     try:
-        return keys_in(loan.revisions())
+        return keys_in(published.revisions())
     except EtcdMesosError as error:
         raise OfflineFailure(f"the scheduler answered 502: {error}") from error
 
 
 def _transfer(
-    command: FetchSnapshot | ExtendSnapshot, storage: Storage, party: str, go_on: Callable[[], None]
+    command: FetchSnapshot | ExtendSnapshot,
+    storage: Storage,
+    endpoint: str,
+    raise_if_cancelled: Callable[[], None],
 ) -> Generator[float, None, Loan]:
-    ends_at, idle = storage.clock.now + command.seconds, 0.0
-    left, begun = storage.random.uniform(*_SECONDS), False
+    """Yield steps until the download is complete, and return it.  Raises OfflineFailure."""
+    deadline = storage.clock.now + command.seconds
+    idle = 0.0
+    remaining = storage.random.uniform(*_TRANSFER_SECONDS)
+    started = False
     while True:
-        yield _PIECE
-        go_on()
-        loan = storage.loans.get(command.url)
-        if loan is None or (not begun and storage.clock.now > loan.until):
-            raise OfflineFailure(_CUT if begun else _NOT_LENT)
-        if storage.clock.now >= ends_at:
+        yield _STEP_SECONDS
+        raise_if_cancelled()
+        published = storage.loans.get(command.url)
+        if published is None or (not started and storage.clock.now > published.until):
+            raise OfflineFailure(_CONNECTION_CUT if started else _NOT_PUBLISHED)
+        if storage.clock.now >= deadline:
             raise OfflineFailure("fetching the backup: it took too long altogether")
-        if _flows(storage, loan, party):
-            idle, begun, left = 0.0, True, left - _PIECE
-            if left <= 0.0:
-                storage.loans.pop(command.url, None)  # fetched whole, it is void
-                return loan
-        elif (idle := idle + _PIECE) >= command.idle_seconds:
+        if _data_arrives(storage, published, endpoint):
+            idle = 0.0
+            started = True
+            remaining -= _STEP_SECONDS
+            if remaining <= 0.0:
+                storage.loans.pop(command.url, None)  # a URL serves one full download
+                return published
+        elif (idle := idle + _STEP_SECONDS) >= command.idle_seconds:
             raise OfflineFailure(f"fetching the backup: nothing came for {idle:g} s")
 
 
-_NOT_LENT = "the scheduler answered 404: there is no such backup"
-_CUT = "fetching the backup: the connection was cut"
+_NOT_PUBLISHED = "the scheduler answered 404: there is no such backup"
+_CONNECTION_CUT = "fetching the backup: the connection was cut"
 
 
-def _flows(storage: Storage, loan: Loan, party: str) -> bool:
-    """Whether anything comes at this moment.  Raises OfflineFailure when nothing more will."""
-    near = storage.network.connected(party, loan.lender)
-    if loan.revisions is not None:  # those in the scheduler's memory need no target
-        return near and not loan.clock.stopped
+def _data_arrives(storage: Storage, published: Loan, endpoint: str) -> bool:
+    """Return whether the download makes progress now.  Raises OfflineFailure if it has failed."""
+    connected = storage.network.connected(endpoint, published.lender)
+    # Revisions in the scheduler's memory need no backup target.
+    if published.revisions is not None:
+        return connected and not published.clock.stopped
     if storage.refusing or storage.cutting:
         raise OfflineFailure("the scheduler answered 502: the target refuses it")
     try:
-        storage.reach(loan.lender)
+        storage.reach(published.lender)
     except TargetFailed:
         return False
-    return near and not storage.stalled and not loan.clock.stopped
+    return connected and not storage.stalled and not published.clock.stopped
 
 
-def _whole(command: FetchSnapshot, storage: Storage, loan: Loan) -> Snapshot:
+def _verified_snapshot(command: FetchSnapshot, storage: Storage, published: Loan) -> Snapshot:
+    """Return the downloaded snapshot.  Raises OfflineFailure unless its size and hash match."""
     try:
-        content = loan.made.content if loan.made else storage.content(loan.name + SNAPSHOT_SUFFIX)
+        content = (
+            published.rebuilt_snapshot.content
+            if published.rebuilt_snapshot
+            else storage.content(published.name + SNAPSHOT_SUFFIX)
+        )
     except TargetFailed as error:
         raise OfflineFailure(f"the scheduler answered 502: {error}") from error
     if len(content) != command.size:
@@ -302,4 +319,4 @@ def _whole(command: FetchSnapshot, storage: Storage, loan: Loan) -> Snapshot:
     sha256 = hashlib.sha256(content).hexdigest()
     if sha256 != command.sha256:
         raise OfflineFailure(f"the backup came with another SHA-256: {sha256}")
-    return loan.made or storage.snapshot(content)
+    return published.rebuilt_snapshot or storage.snapshot(content)

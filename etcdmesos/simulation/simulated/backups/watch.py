@@ -23,55 +23,58 @@ if TYPE_CHECKING:
 
 __all__ = ["Watch", "is_silent"]
 
-_DELAY = (0.001, 0.1)
-"""Seconds from a member's applying a write until the scheduler has it."""
+_DELIVERY_SECONDS = (0.001, 0.1)
+"""The range of the time from a member applying a write until the scheduler has it."""
 
 
-def _at(world: World, url: str) -> EtcdProcess | None:
+def _process_at(world: World, url: str) -> EtcdProcess | None:
     # With -tls-optional, a member's port serves both http and https.
     running = (process for process in world.etcd.processes if process.serving_peers)
     return next((p for p in running if address_of(p.options.client_url) == address_of(url)), None)
 
 
-def is_silent(world: World, party: str, url: str) -> bool:
-    """Whether a request from `party` would get neither an answer nor a refusal now."""
-    process = _at(world, url)
+def is_silent(world: World, endpoint: str, url: str) -> bool:
+    """Return whether a request from `endpoint` to `url` would time out now."""
+    process = _process_at(world, url)
     hangs = process is not None and (process.paused or not process.ready)
-    return hangs or not world.network.connected(party, world.network.party_at(address_of(url)[0]))
+    return hangs or not world.network.connected(
+        endpoint, world.network.party_at(address_of(url)[0])
+    )
 
 
 class Watch:
-    """A Watching, in the scheduler process on `party` that has `clock`."""
+    """A MemberWatch in the scheduler process that runs on `endpoint` with `clock`."""
 
     def __init__(
         self,
         world: World,
         clock: ProcessClock,
-        party: str,
+        endpoint: str,
         command: ReadChanges,
         after: int,
         take: Callable[[Sequence[Revision]], None],
         _ttls: object,
     ) -> None:
-        """Simulated keys have no leases."""
+        """Watch from the revision after `after`.  TTLs are ignored: no key has a lease here."""
         self._world = world
         self._clock = clock
-        self._party = party
+        self._endpoint = endpoint
         self._url = command.client_url
-        self._sent = after
-        self._take = take
-        self._process = _at(world, self._url)
-        self._sending = False
-        self._ended = self._refusal(command.cluster_id)
-        """Why it has ended."""
+        self._sent_revision = after
+        self._on_revisions = take
+        self._process = _process_at(world, self._url)
+        self._send_scheduled = False
+        self._end_error = self._open_error(command.cluster_id)
+        """The error that ended the watch, or None while it is open."""
         world.observer.log.disturbed()
-        if self._ended is None:
+        if self._end_error is None:
             world.observer.log.watches.append(self)
             self._send_soon()
 
-    def _refusal(self, cluster_id: str) -> EtcdMesosError | None:
+    def _open_error(self, cluster_id: str) -> EtcdMesosError | None:
+        """Return the error that keeps the watch from opening, or None."""
         process = self._process
-        if process is None or is_silent(self._world, self._party, self._url):
+        if process is None or is_silent(self._world, self._endpoint, self._url):
             return EtcdMesosError("the member does not answer")
         if hexadecimal(process.cluster_id) != cluster_id:
             return EtcdMesosError("the member belongs to another cluster")
@@ -81,58 +84,69 @@ class Watch:
         return EtcdMesosError("etcdserver: user name is empty") if refused else None
 
     def look(self) -> tuple[int, Users]:
-        """The member's revision and users.  Raises RevisionCompacted and other EtcdMesosErrors."""
-        process = self._connected()
+        """Return the member's revision and auth state.
+
+        Raises the error that ended the watch, such as RevisionCompacted.
+        """
+        process = self._connected_process()
         if process is None:
-            assert self._ended is not None
+            assert self._end_error is not None
             self._world.observer.log.disturbed()
-            raise self._ended
+            raise self._end_error
         self.applied(process)  # it may have received the leader's snapshot
         state = process.raft.state
         return state.revision, Users(state.users_revision, state.users)
 
     def close(self) -> None:
-        """Hand over no more revisions."""
+        """Stop delivering revisions."""
         self._end(EtcdMesosError("the watch is closed"))
 
     def applied(self, process: EtcdProcess) -> None:
-        """A member has applied an entry."""
-        if process is self._process and process.raft.state.revision > self._sent:
+        """Schedule a delivery if `process` is the watched member and has new revisions."""
+        if process is self._process and process.raft.state.revision > self._sent_revision:
             self._send_soon()
 
     def _end(self, error: EtcdMesosError) -> None:
-        if self._ended is None:
-            self._ended = error
+        if self._end_error is None:
+            self._end_error = error
             self._world.observer.log.watches.remove(self)
 
-    def _connected(self) -> EtcdProcess | None:
+    def _connected_process(self) -> EtcdProcess | None:
+        """Return the watched process, or None if the watch has ended or its connection broke."""
         process = self._process
-        if process is None or not process.running or is_silent(self._world, self._party, self._url):
+        if (
+            process is None
+            or not process.running
+            or is_silent(self._world, self._endpoint, self._url)
+        ):
             self._end(EtcdMesosError("the connection was cut"))
-        if process is None or self._ended is not None:
+        if process is None or self._end_error is not None:
             return None
         self._world.observer.log.watched(process)
         return process
 
     def _send_soon(self) -> None:
-        if not self._sending:
-            self._sending = True
-            self._clock.call_after(self._world.observer.log.random.uniform(*_DELAY), self._send)
+        if not self._send_scheduled:
+            self._send_scheduled = True
+            self._clock.call_after(
+                self._world.observer.log.random.uniform(*_DELIVERY_SECONDS), self._send
+            )
 
     def _send(self) -> None:
-        self._sending = False
-        process = self._connected()
+        """Deliver the new revisions, or end the watch if they have been compacted."""
+        self._send_scheduled = False
+        process = self._connected_process()
         if process is None:
             return
         state = process.raft.state
-        if self._sent < state.compacted:
+        if self._sent_revision < state.compacted:
             self._end(
                 RevisionCompacted(f"the member has compacted its history to {state.compacted}")
             )
             return
-        written = state.written_after(self._sent)
-        self._sent = max(self._sent, state.revision)
+        written = state.written_after(self._sent_revision)
+        self._sent_revision = max(self._sent_revision, state.revision)
         if state.lacks_writes:
             self._world.observer.log.misread.update(written.items())
         self._world.observer.log.delivered(written.values())
-        self._take([revision_of(number, key) for number, key in written.items()])
+        self._on_revisions([revision_of(number, key) for number, key in written.items()])

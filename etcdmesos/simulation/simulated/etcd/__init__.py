@@ -1,8 +1,8 @@
-"""Simulated etcd: raft and everything of etcd that a controller could be fooled by.
+"""Simulated etcd: raft, and every behaviour of etcd that could mislead a controller.
 
-`world.EtcdWorld` starts processes, `client.EtcdClient` asks them, `data_directory` is what they
-leave on disk and what is done with that offline (snapshot files, restore).  The contract tests hold
-it to the real etcd, both versions.
+`world.EtcdWorld` starts processes, and `world.EtcdClient` sends them requests.  `data_directory`
+models their files and the offline tools (snapshot files, restore).  The contract tests compare the
+simulation with two versions of the real etcd.
 """
 
 from etcdmesos.simulation.simulated.etcd.data_directory import (

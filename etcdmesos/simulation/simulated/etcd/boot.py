@@ -1,7 +1,7 @@
-"""The first moments of an etcd process: found a cluster, join one, go on with old data, or exit.
+"""The startup of an etcd process: it bootstraps a cluster, joins one, restarts or exits.
 
-Follows etcd's own order (NewServer and what it calls, read in 3.4.9's source): a data directory
-with a write-ahead log decides everything, whatever the flags say of the initial cluster.
+The order follows NewServer in etcd 3.4.9's source.  If the data directory has a write-ahead log,
+the `--initial-cluster` flags are ignored.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from etcdmesos.simulation.simulated.etcd.raft import Raft
 
 __all__ = ["Boot"]
 
-_LOADING = (0.03, 0.12)
-"""Seconds until a process has read its data, between these."""
+_LOAD_SECONDS = (0.03, 0.12)
+"""The range of the time that a process needs to read its data."""
 _DIAL_SECONDS = 2.0
-"""A peer that can't be reached costs this much at the start."""
+"""The time by which each unreachable peer delays the startup."""
 
 
 class Boot:
@@ -30,7 +30,7 @@ class Boot:
         self._world = process.world
 
     def begin(self) -> None:
-        """Bind the ports, then load."""
+        """Bind the ports, then load the data directory."""
         process = self._process
         for url in (process.options.peer_url, process.options.client_url):
             address = address_of(url)
@@ -38,9 +38,10 @@ class Boot:
                 reason = f"listen tcp {address[0]}:{address[1]}: bind: address already in use"
                 process.after(0.01, process.exit, 1, reason)
                 return
-        process.after(process.random.uniform(*_LOADING), self._load)
+        process.after(process.random.uniform(*_LOAD_SECONDS), self._load)
 
     def _load(self) -> None:
+        """Open or create the data directory, and start from it.  Exit if it is unusable."""
         process = self._process
         disk, path = process.host.disk, process.options.data_directory
         if self._world.out_of_space(process.host):
@@ -61,22 +62,22 @@ class Boot:
             process.replaying = directory
             process.after(self._world.slow_replays.pop(process.host.name), self._load)
         elif not directory.empty:
-            self._go_on(directory)
+            self._restart_with_data(directory)
         else:
-            self._begin_empty(directory)
+            self._start_without_data(directory)
 
-    # With old data
+    # Starting with data
 
-    def _go_on(self, directory: DataDirectory) -> None:
+    def _restart_with_data(self, directory: DataDirectory) -> None:
         process = self._process
         if process.options.force_new_cluster:
             if directory.member_id not in directory.state().voters:
                 process.panic("removed all voters")
                 return
             directory.force_new_cluster()
-        self._run(directory)
+        self._start_raft(directory)
 
-    def _run(self, directory: DataDirectory, known: tuple[Member, ...] = ()) -> None:
+    def _start_raft(self, directory: DataDirectory, known_members: tuple[Member, ...] = ()) -> None:
         process, options = self._process, self._process.options
         pre_vote = options.pre_vote
         if pre_vote is None:
@@ -93,13 +94,16 @@ class Boot:
             pre_vote=pre_vote,
         )
         process.directory = directory
-        for member in known:
+        for member in known_members:
             if member.id != directory.member_id:
                 process.links.addresses[member.id] = member.peer_urls
-        process.run(directory, raft, self._first_wait(len(state.voters)))
+        process.run(directory, raft, self._first_election_timeout(len(state.voters)))
 
-    def _first_wait(self, voters: int) -> float | None:
-        """etcd skips most of the first election time-out, except in a cluster of two."""
+    def _first_election_timeout(self, voters: int) -> float | None:
+        """Return the first election timeout, or None for the usual one.
+
+        etcd skips most of the first timeout, except in a cluster of two.
+        """
         election = self._process.options.timing.election
         if voters == 1:
             return election * self._process.random.uniform(0.1, 1.0)
@@ -107,67 +111,77 @@ class Boot:
             return election * self._process.random.uniform(0.2, 1.2)
         return None
 
-    # With none
+    # Starting without data
 
-    def _begin_empty(self, directory: DataDirectory) -> None:
+    def _start_without_data(self, directory: DataDirectory) -> None:
+        """Validate `--initial-cluster`, then join an existing cluster or bootstrap a new one."""
         process, options = self._process, self._process.options
-        local = initial_members(options.initial_cluster, options.token)
-        own = [member for member in local.values() if member.name == options.name]
-        if not own:
+        configured = initial_members(options.initial_cluster, options.token)
+        own_entries = [member for member in configured.values() if member.name == options.name]
+        if not own_entries:
             process.exit(
                 1,
                 f'couldn\'t find local name "{options.name}" in the initial cluster configuration',
             )
-        elif own[0].peer_urls != (options.peer_url,):
+        elif own_entries[0].peer_urls != (options.peer_url,):
             process.exit(
                 1,
-                f"--initial-cluster has {','.join(own[0].peer_urls)} but missing from "
+                f"--initial-cluster has {','.join(own_entries[0].peer_urls)} but missing from "
                 f"--initial-advertise-peer-urls={options.peer_url}",
             )
         elif options.initial_cluster_state == "existing":
-            self._ask_peers(local, lambda peer: self._join(directory, local, peer))
+            self._find_responding_peer(
+                configured, lambda peer: self._join(directory, configured, peer)
+            )
         else:
-            self._ask_peers(local, lambda peer: self._found(directory, local, own[0], peer))
+            self._find_responding_peer(
+                configured,
+                lambda peer: self._bootstrap(directory, configured, own_entries[0], peer),
+            )
 
-    def _ask_peers(
-        self, local: dict[int, Member], then: Callable[[EtcdProcess | None], None]
+    def _find_responding_peer(
+        self, configured: dict[int, Member], callback: Callable[[EtcdProcess | None], None]
     ) -> None:
-        """Find the first of the other members, in the order of their URLs, that answers."""
+        """Call `callback` with the first peer that responds, in URL order, or with None."""
         process, network = self._process, self._world.network
-        urls = [u for m in local.values() if m.name != process.options.name for u in m.peer_urls]
+        urls = [
+            u for m in configured.values() if m.name != process.options.name for u in m.peer_urls
+        ]
         seconds = network.latency(process.host.name, process.host.name)
         for url in sorted(urls):
             host = network.party_at(address_of(url)[0])
-            known = host in network.parties
+            host_exists = host in network.parties
             peer = self._world.at_peer_url(url)
-            if known and network.connected(process.host.name, host):
+            if host_exists and network.connected(process.host.name, host):
                 if peer is None:
                     continue  # refused at once
                 if not peer.paused:
-                    process.after(seconds, then, peer)
+                    process.after(seconds, callback, peer)
                     return
             seconds += _DIAL_SECONDS
-        process.after(seconds, then, None)
+        process.after(seconds, callback, None)
 
-    def _found(
+    def _bootstrap(
         self,
         directory: DataDirectory,
-        local: dict[int, Member],
-        own: Member,
+        configured: dict[int, Member],
+        own_member: Member,
         peer: EtcdProcess | None,
     ) -> None:
-        """Begin a new cluster, unless a peer says that this member has begun already."""
+        """Bootstrap a new cluster, unless `peer` reports that this member has started before."""
         if peer is not None and peer.serving_peers:
-            listed = peer.raft.state.members.get(own.id)
+            listed = peer.raft.state.members.get(own_member.id)
             if listed is not None and listed.client_urls:
-                self._process.exit(1, f"member {own.id:x} has already been bootstrapped")
+                self._process.exit(1, f"member {own_member.id:x} has already been bootstrapped")
                 return
-        self._run(self._keep(directory, bootstrapped(local, own.id)))
+        self._start_raft(
+            self._replace_directory(directory, bootstrapped(configured, own_member.id))
+        )
 
     def _join(
-        self, directory: DataDirectory, local: dict[int, Member], peer: EtcdProcess | None
+        self, directory: DataDirectory, configured: dict[int, Member], peer: EtcdProcess | None
     ) -> None:
-        """Take the ids from a peer's list, which must be the list that was given here."""
+        """Join with the IDs from `peer`'s member list, which must match `--initial-cluster`."""
         process = self._process
         if peer is None or not peer.running:
             process.exit(
@@ -177,18 +191,18 @@ class Boot:
             )
             return
         existing = peer.listed()
-        if len(existing) != len(local):
+        if len(existing) != len(configured):
             process.exit(1, "error validating peerURLs: member count is unequal")
             return
         urls = sorted(member.peer_urls for member in existing)
-        if urls != sorted(member.peer_urls for member in local.values()):
+        if urls != sorted(member.peer_urls for member in configured.values()):
             process.exit(1, "error validating peerURLs: unmatched member while checking PeerURLs")
             return
-        own = next(m for m in existing if process.options.peer_url in m.peer_urls)
-        new = DataDirectory(member_id=own.id, cluster_id=(peer.replaying or peer).cluster_id)
-        self._run(self._keep(directory, new), existing)
+        own_member = next(m for m in existing if process.options.peer_url in m.peer_urls)
+        new = DataDirectory(member_id=own_member.id, cluster_id=(peer.replaying or peer).cluster_id)
+        self._start_raft(self._replace_directory(directory, new), existing)
 
-    def _keep(self, old: DataDirectory, new: DataDirectory) -> DataDirectory:
+    def _replace_directory(self, old: DataDirectory, new: DataDirectory) -> DataDirectory:
         disk, path = self._process.host.disk, self._process.options.data_directory
         if disk.read(path) is old:
             disk.delete(path)

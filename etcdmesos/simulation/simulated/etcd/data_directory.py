@@ -1,7 +1,7 @@
-"""What etcd keeps on disk, and what is done to it offline: snapshot files, restore, force.
+"""etcd's files on disk, and the operations on them: snapshot, restore and --force-new-cluster.
 
-A data directory outlives the process.  It holds what was made durable and nothing else: the log
-with its hard state (the WAL), how far the backend had been flushed, and who the member is.
+A data directory outlives the process.  It holds only durable state: the log with its hard state
+(the WAL), the index up to which the backend was flushed, and the member and cluster IDs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ __all__ = ["DataDirectory", "HardState", "OfflineFailure", "Snapshot", "Writer",
 
 @frozen
 class HardState:
-    """What raft must not forget."""
+    """Raft's persistent state, apart from the log."""
 
     term: int = 0
     vote: int = 0
@@ -36,7 +36,7 @@ class HardState:
 
 
 class OfflineFailure(Exception):
-    """etcdctl or etcdutl ended with an error; the text is the last line it prints."""
+    """etcdctl or etcdutl failed.  The message is the last line of its output."""
 
 
 @define(eq=False)
@@ -48,28 +48,30 @@ class DataDirectory:
     member_id: int = 0
     cluster_id: int = 0
     backend_index: int = 0
-    """The backend holds everything up to here, even if the hard state has not heard of it."""
+    """The last index that the backend holds.  It may exceed the hard state's commit index."""
     only_in_backend: dict[int, Entry] = field(factory=dict)
     """Writes that the backend held when `force_new_cluster` took their entries from the log."""
     damaged: bool = False
-    """The disk returns rubbish: nothing can be started from it or restored from its backend."""
+    """Whether the files are corrupt, so that both a start and a restore from them fail."""
     holder: object | None = field(default=None, repr=False)
     """The running process that has it open."""
 
     @property
     def empty(self) -> bool:
-        """Whether nothing was ever started on it."""
+        """Return whether no member has ever been initialized in this directory."""
         return self.member_id == 0
 
     def copy(self) -> DataDirectory:
-        """`cp -r`, best of a directory that nobody has open."""
+        """Return a copy, like `cp -r`.  No process should have the directory open."""
         return evolve(
             self, log=self.log.copy(), only_in_backend=self.only_in_backend.copy(), holder=None
         )
 
     def state(self) -> State:
-        """The state machine as a start would recover it: the log up to the commit index known to
-        the hard state, and of what lies behind, the keys that the backend already holds."""
+        """Return the state machine that etcd would recover at startup.
+
+        This is the log up to the saved commit index, plus the later puts that the backend holds.
+        """
         state = self._replay(self.hard_state.commit)
         for index in range(self.hard_state.commit + 1, self.backend_index + 1):
             entry = self.log.entry(index) if index <= self.log.last_index else None
@@ -78,7 +80,7 @@ class DataDirectory:
         return state
 
     def logged_keys(self) -> frozenset[str]:
-        """The keys after the whole log, also above the commit index."""
+        """Return the keys after replaying the whole log, even above the commit index."""
         return frozenset(self._replay(self.log.last_index).keys)
 
     def commit_up_to(self, last: int) -> None:
@@ -90,8 +92,9 @@ class DataDirectory:
         self.hard_state = evolve(self.hard_state, commit=max(commit, last))
 
     def first_members(self) -> tuple[Member, ...]:
-        """The member list early in a replay: before the log's first addition of a learner."""
-        log, last = self.log, self.log.base_index
+        """Return the member list early in a replay, after the log's leading adds of voters."""
+        log = self.log
+        last = log.base_index
         while last < self.hard_state.commit and log.entry(last + 1).kind is Kind.ADD:
             if log.entry(last + 1).data.learner:
                 break
@@ -99,20 +102,21 @@ class DataDirectory:
         return self._replay(last).list()
 
     def backend(self) -> State:
-        """The state machine as the backend's file (`member/snap/db`) holds it."""
+        """Return the state machine that the backend file (`member/snap/db`) holds."""
         return self._replay(min(self.backend_index, self.log.last_index))
 
     def _replay(self, last: int) -> State:
+        """Return the state machine after applying the log up to index `last`."""
         state = self.log.base.copy()
         for index in range(self.log.base_index + 1, last + 1):
-            ahead = self.only_in_backend.get(index)
-            if ahead is not None:
-                state.put_ahead(index, *ahead.data)
+            backend_entry = self.only_in_backend.get(index)
+            if backend_entry is not None:
+                state.put_ahead(index, *backend_entry.data)
             state.apply(index, self.log.entry(index))
         return state
 
     def file_snapshot(self) -> Snapshot:
-        """The backend's file taken as a snapshot: it carries no hash of its own."""
+        """Return the backend file as a snapshot, which has no trailing hash."""
         if self.empty:
             raise OfflineFailure("no backend file")
         return Snapshot(
@@ -120,10 +124,10 @@ class DataDirectory:
         )
 
     def force_new_cluster(self) -> None:
-        """What `--force-new-cluster` does before raft starts: drop every entry not known to be
-        committed, and append, as committed, the removal of every other member.
+        """Rewrite the log as `--force-new-cluster` does before raft starts.
 
-        What the backend had written of the dropped entries stays (seen on 3.4.23 and 3.5.30).
+        This drops every entry above the commit index, and commits the removal of every other
+        member.  Dropped writes that the backend holds survive (seen on 3.4.23 and 3.5.30).
         """
         log, hard_state = self.log, self.hard_state
         for index in range(hard_state.commit + 1, min(self.backend_index, log.last_index) + 1):
@@ -134,7 +138,7 @@ class DataDirectory:
         for other in sorted(state.members):
             if other != self.member_id:
                 log.append(Entry(hard_state.term, Kind.REMOVE, other))
-        # Entries of the backend alone belong to indices that the log must reach before it starts.
+        # Pad the log, so that a replay reaches the writes that only the backend holds.
         while log.last_index < max(self.only_in_backend, default=0):
             log.append(Entry(hard_state.term, Kind.NOOP))
         log.changed_from = None
@@ -143,14 +147,14 @@ class DataDirectory:
 
 @frozen
 class Snapshot:
-    """A snapshot file.  Nothing changes it any more."""
+    """An immutable snapshot file."""
 
     state: State = field(repr=False)
     member_id: int
-    """Whose it is."""
+    """The member from which the snapshot was taken."""
     cluster_id: int
     hashed: bool = True
-    """Ends in its own SHA-256, as those taken over the network do."""
+    """Whether the file ends in its SHA-256, as a snapshot from the Snapshot call does."""
     damaged: bool = False
 
     @property
@@ -159,12 +163,12 @@ class Snapshot:
 
     @property
     def keys(self) -> dict[str, int]:
-        """Each key's revision."""
+        """Return each key's revision."""
         return dict(self.state.keys)
 
     @property
     def content(self) -> bytes:
-        """The file: what no other content has, and the hash it ends in."""
+        """Return the file's bytes: a unique encoding of the state, followed by its SHA-256."""
         state = self.state
         content = (self.cluster_id, state.applied, state.revision, sorted(state.keys.items()))
         data = repr((*content, *sorted(state.flips))).encode()
@@ -172,11 +176,11 @@ class Snapshot:
 
     @property
     def sha256(self) -> str:
-        """Of the whole file, in hex."""
+        """Return the SHA-256 of the whole file, in hex."""
         return hashlib.sha256(self.content).hexdigest()
 
     def copy(self) -> Snapshot:
-        """It never changes, so it is its own copy."""
+        """Return this snapshot itself, because it is immutable."""
         return self
 
 
@@ -191,10 +195,10 @@ def restore(
     bump_revision: int = 0,
     raised_index: int = 0,
 ) -> DataDirectory:
-    """`snapshot restore`: a directory for the member `name` of a new cluster.
+    """Return a data directory for the member `name` of a new cluster, like `snapshot restore`.
 
-    Raises OfflineFailure as the tool does.  Where the directory goes must be free (`Disk.write`
-    sees to it).  `raised_index` is the raft index that an executor then gives the directory.
+    Raises OfflineFailure where the tool fails.  `Disk.write` checks that the target path is free.
+    `raised_index` is the raft index that the executor then gives the directory.
     """
     if bump_revision and not version.bumps_revisions:
         raise OfflineFailure("unknown flag: --bump-revision")
@@ -203,8 +207,8 @@ def restore(
     if snapshot.damaged:
         raise OfflineFailure("expected sha256 does not match")
     members = initial_members(initial_cluster, token)
-    own = [member for member in members.values() if member.name == name]
-    if not own:
+    own_entries = [member for member in members.values() if member.name == name]
+    if not own_entries:
         raise OfflineFailure(f"couldn't find local name {name!r} in the initial cluster")
     index = raised_index or len(members)
     state = _restored_state(snapshot.state, members, index)
@@ -213,14 +217,14 @@ def restore(
     return DataDirectory(
         log=RaftLog(state, base_index=index, base_term=1),
         hard_state=HardState(term=1, commit=index),
-        member_id=own[0].id,
+        member_id=own_entries[0].id,
         cluster_id=cluster_id(members),
         backend_index=index,
     )
 
 
 def _restored_state(old: State, members: dict[int, Member], index: int) -> State:
-    """The keys of a snapshot under a new member list, as if nothing else had ever happened."""
+    """Return a snapshot's state with a new member list, at raft index `index` of term 1."""
     state = old.copy()
     state.removed = {}
     state.alarms = old.alarms.copy()
@@ -231,13 +235,13 @@ def _restored_state(old: State, members: dict[int, Member], index: int) -> State
 
 
 def bootstrapped(members: dict[int, Member], own_id: int) -> DataDirectory:
-    """The directory of a new cluster's member, before its first election."""
+    """Return the data directory of a new cluster's member, before its first election."""
     if own_id not in members:
         raise ImpossibleWorld("a member that is not in its own cluster")
     log = RaftLog(State())
-    for one in sorted(members):
-        # With its name: in the list, the members of an initial cluster count as started.
-        log.append(Entry(1, Kind.ADD, members[one]))
+    for member_id in sorted(members):
+        # The entry includes the name, so the initial members count as started.
+        log.append(Entry(1, Kind.ADD, members[member_id]))
     log.changed_from = None
     return DataDirectory(
         log=log,
@@ -248,23 +252,21 @@ def bootstrapped(members: dict[int, Member], own_id: int) -> DataDirectory:
     )
 
 
-# The write-ahead log's writer: one fsync at a time, with everything that waits in it.
-#
-# What a save covers is durable when its callback runs, and not before.  The commit index alone is
-# worth no fsync to etcd, so it gets to disk only with the next write: after a SIGKILL the hard
-# state lags behind what the member had applied (seen on 3.4.23 and 3.5.30).
+# The WAL writer runs one fsync at a time, and batches the saves that wait.  A save is durable only
+# when its callback runs.  etcd does not fsync for a new commit index alone, so after a SIGKILL the
+# hard state lags behind the applied index (seen on 3.4.23 and 3.5.30).
 
 
 @frozen
 class _Write:
-    """What one fsync makes durable."""
+    """The changes that one fsync makes durable."""
 
     hard_state: HardState
     first: int | None
     """The lowest index that changed; None when no entry did."""
     entries: list[Entry]
     whole: RaftLog | None
-    """The whole log instead, after its base has changed."""
+    """The whole log if its base has changed.  It is then written instead of `entries`."""
 
     def carry_out(self, directory: DataDirectory) -> None:
         directory.hard_state = self.hard_state
@@ -282,64 +284,66 @@ class Writer:
     def __init__(self, process: EtcdProcess) -> None:
         self._process = process
         self._waiting: list[Callable[[], None]] = []
-        self._under_way: _Write | None = None
-        self._began = 0.0
+        self._current_write: _Write | None = None
+        self._fsync_started_at = 0.0
         self.fsyncs = Fsyncs(count=0, seconds=0.0)
         """The totals of the completed fsyncs, as in etcd's metrics."""
 
-    def save(self, then: Callable[[], None]) -> None:
-        """Make log and hard state durable as they are now, then call."""
-        self._waiting.append(then)
-        if self._under_way is None:
-            self._begin()
+    def save(self, callback: Callable[[], None]) -> None:
+        """Save the current log and hard state to disk, then call `callback`."""
+        self._waiting.append(callback)
+        if self._current_write is None:
+            self._start_fsync()
 
-    def _begin(self) -> None:
+    def _start_fsync(self) -> None:
         process = self._process
-        waiting, self._waiting = self._waiting, []
-        self._under_way = self._write()
-        self._began = process.clock.now
+        callbacks, self._waiting = self._waiting, []
+        self._current_write = self._take_unsaved_changes()
+        self._fsync_started_at = process.clock.now
         disk = process.host.disk
         seconds = disk.fsync_seconds()
         if seconds + disk.delay > process.options.timing.election / 2 and not process.silent:
             process.be_silent(True)
-        disk.sync(seconds, self._end, self._under_way, waiting)
+        disk.sync(seconds, self._on_fsync_done, self._current_write, callbacks)
 
-    def _write(self) -> _Write:
+    def _take_unsaved_changes(self) -> _Write:
         raft = self._process.raft
-        log, first = raft.log, raft.log.changed_from
+        log = raft.log
+        first = log.changed_from
         whole = log.copy() if log.rebased else None
         entries = log.entries[first - log.base_index - 1 :] if first is not None else []
         log.changed_from, log.rebased = None, False
         return _Write(raft.hard_state, first, entries, whole)
 
-    def _end(self, write: _Write, waiting: list[Callable[[], None]]) -> None:
+    def _on_fsync_done(self, write: _Write, callbacks: list[Callable[[], None]]) -> None:
         process = self._process
-        if write is not self._under_way or process.directory is None:
+        if write is not self._current_write or process.directory is None:
             return  # The process has ended meanwhile.
         write.carry_out(process.directory)
-        process.do(self._saved, (waiting,))
+        process.do(self._finish_write, (callbacks,))
 
-    def _saved(self, waiting: list[Callable[[], None]]) -> None:
-        self._under_way = None
-        seconds = self._process.clock.now - self._began
+    def _finish_write(self, callbacks: list[Callable[[], None]]) -> None:
+        """Count the fsync, run its callbacks, and start the next one if saves are waiting."""
+        self._current_write = None
+        seconds = self._process.clock.now - self._fsync_started_at
         self.fsyncs = Fsyncs(count=self.fsyncs.count + 1, seconds=self.fsyncs.seconds + seconds)
         if self._process.silent:
             self._process.be_silent(False)
-        for then in waiting:
-            then()
-        if self._waiting and self._under_way is None:
-            self._begin()
+        for callback in callbacks:
+            callback()
+        if self._waiting and self._current_write is None:
+            self._start_fsync()
 
     def close(self, *, flush: bool) -> None:
-        """The process ends; with `flush`, having written everything.
+        """Stop writing because the process exits.  With `flush`, save everything first.
 
-        Of a write that a SIGKILL interrupts nobody can say whether it got to the disk.
+        A write that SIGKILL interrupts may or may not reach the disk.
         """
         directory = self._process.directory
         if directory is None:
             return
-        under_way, self._under_way = self._under_way, None
-        if under_way is not None and (flush or self._process.random.random() < 0.5):
-            under_way.carry_out(directory)
+        interrupted, self._current_write = self._current_write, None
+        if interrupted is not None and (flush or self._process.random.random() < 0.5):
+            interrupted.carry_out(directory)
         if flush:
-            self._write().carry_out(directory)
+            self._take_unsaved_changes().carry_out(directory)

@@ -1,8 +1,8 @@
-"""What a raft member does and knows only while it leads: replication, commit, leases, hand-over.
+"""The raft leader's part: replication, commit, read index, CheckQuorum and leadership transfer.
 
-It is made when a member is elected and thrown away when it steps down, so nothing of an old term
-can leak into a new one.  One append is under way to each peer at a time, with as many entries as
-there are; whatever is lost is lost with a link, and sent again when that is made anew.
+A `Leadership` is created when a member is elected and discarded when it steps down, so no state
+leaks from an old term into a new one.  At most one append is in progress to each peer.  Messages
+are lost only when a link goes down, and they are sent again when it reconnects.
 """
 
 from __future__ import annotations
@@ -21,57 +21,59 @@ if TYPE_CHECKING:
 
 __all__ = ["Leadership"]
 
-_ENTRIES_MAX = 1000
-"""In one append."""
+_MAX_ENTRIES_PER_APPEND = 1000
 _SNAPSHOT_SECONDS = (0.001, 0.03)
-"""From finding that a peer needs a snapshot until it is made, between these."""
+"""The range of the time that the leader needs to create a snapshot for a peer."""
 
 
 @define(eq=False)
 class Progress:
-    """How far one peer is."""
+    """The leader's view of one peer's replication progress."""
 
     next: int
     match: int = 0
     epoch: int = 0
     """The link epoch in which an append was last sent."""
     under_way: bool = False
-    """That append is not answered yet."""
+    """Whether the last append is still unanswered."""
     told: int = 0
     """The commit index last sent in this epoch."""
 
 
 class Leadership:
-    """One member's time as leader of one term."""
+    """The state of one member while it leads one term."""
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
-        self._around = raft.around
+        self._runtime = raft.around
         self._ended = False
-        self._durable = 0
-        """What is on the leader's own disk: only that counts towards its commits."""
-        self._no_change_before = raft.log.last_index
-        """Changes of the list wait until this index is applied."""
+        self._durable_index = 0
+        """The last index on the leader's own disk, which is its own match index."""
+        self._pending_conf_index = raft.log.last_index
+        """The index that must be applied before another membership change is accepted."""
         self._quorum_timer: Timer | None = None
-        self._hand_over_to = 0
-        self._hand_over_timer: Timer | None = None
-        self._reads: list[Callable[[int], None]] = []
-        self._first_index = raft.log.last_index + 1
+        self._transferee = 0
+        self._transfer_timer: Timer | None = None
+        self._pending_reads: list[Callable[[int], None]] = []
+        self._term_start_index = raft.log.last_index + 1
         self.progress: dict[int, Progress] = {}
         self.configuration_applied()
 
     # Proposals
 
     def propose(self, kind: Kind, data: Any, request: int) -> None:
-        """Append to the log, or drop: during a hand-over everything is dropped, and a second change
-        of the list becomes an empty entry that answers nobody."""
-        if self._hand_over_to:
+        """Append a proposal to the log, or drop it during a leadership transfer.
+
+        A membership change becomes an empty entry while another one is pending, so its client gets
+        no response.
+        """
+        if self._transferee:
             return
         if kind in CONFIGURATION_KINDS:
-            if self._no_change_before > self._raft.state.applied:
+            if self._pending_conf_index > self._raft.state.applied:
                 kind, data, request = Kind.NOOP, None, 0
             else:
-                self._no_change_before = self._raft.log.last_index + 1
+                self._pending_conf_index = self._raft.log.last_index + 1
         self.append(kind, data, request)
 
     def append(self, kind: Kind, data: Any, request: int) -> None:
@@ -80,45 +82,53 @@ class Leadership:
         index = raft.log.append(Entry(raft.term, kind, data, request))
 
         def entry_is_durable() -> None:
-            if not self._ended and index > self._durable:
-                self._durable = index
+            if not self._ended and index > self._durable_index:
+                self._durable_index = index
                 self._commit()
 
         # A leader writes to its disk while its followers write to theirs.
         for peer, progress in self.progress.items():
             if not progress.under_way:
-                self._send(peer, progress)
-        self._around.save(entry_is_durable)
+                self._send_append(peer, progress)
+        self._runtime.save(entry_is_durable)
 
     # Replication
 
-    def _send(self, peer: int, progress: Progress) -> None:
+    def _send_append(self, peer: int, progress: Progress) -> None:
+        """Send a linked peer its next entries, or a snapshot if they have been compacted."""
         raft, log = self._raft, self._raft.log
-        epoch = self._around.link_epoch(peer)
+        epoch = self._runtime.link_epoch(peer)
         if not epoch:
             return
-        progress.epoch, progress.under_way, progress.told = epoch, True, 0
+        progress.epoch = epoch
+        progress.under_way = True
+        progress.told = 0
         previous = progress.next - 1
         previous_term = log.term_at(previous)
         if previous_term is None:
-            seconds = self._around.random.uniform(*_SNAPSHOT_SECONDS)
-            self._around.after(seconds, self._send_snapshot, peer, progress, epoch)
+            seconds = self._runtime.random.uniform(*_SNAPSHOT_SECONDS)
+            self._runtime.after(seconds, self._send_snapshot, peer, progress, epoch)
             return
-        entries = log.after(previous, _ENTRIES_MAX)
-        self._around.send(
+        entries = log.after(previous, _MAX_ENTRIES_PER_APPEND)
+        self._runtime.send(
             peer, type(raft).on_append, raft.term, previous, previous_term, entries, raft.commit
         )
 
     def _send_snapshot(self, peer: int, progress: Progress, epoch: int) -> None:
-        """Send all that is applied by now, which may be more than what is in raft's own snapshot:
-        even the peer's own publication, which it will then never see applied."""
+        """Send a peer the whole applied state, which may be newer than raft's own snapshot.
+
+        It may even include the peer's own publish entry, which the peer then never sees applied.
+        """
         raft, state = self._raft, self._raft.state
         if not self._ended and progress.epoch == epoch and self.progress.get(peer) is progress:
             arguments = raft.term, state.applied, state.applied_term, state.copy()
-            self._around.send(peer, type(raft).on_snapshot, *arguments)
+            self._runtime.send(peer, type(raft).on_snapshot, *arguments)
 
     def on_append_reply(self, sender: int, accepted: bool, index: int) -> None:
-        """A follower has everything up to `index`, or nothing that fits after it."""
+        """Update a follower's progress, and send it the entries that it still lacks.
+
+        `index` is its match index if it accepted the append, and otherwise a hint where to retry.
+        """
         progress = self.progress.get(sender)
         if progress is None:
             return
@@ -128,129 +138,133 @@ class Leadership:
             if index > progress.match:
                 progress.match = index
                 self._commit()
-                # What was committed may have been this leader's end, or the follower's removal.
+                # The commit may have ended this leadership, or removed the follower.
                 if self._ended or sender not in self.progress:
                     return
-                self._hand_over(sender)
-            self._tell_commit(sender, progress)
+                self._maybe_send_timeout_now(sender)
+            self._send_commit_index(sender, progress)
         elif index < progress.match:
-            # It has lost what it once acknowledged: as in etcd, the next heartbeat ends it.
+            # The follower has lost acknowledged entries.  As in etcd, the commit index in the next
+            # heartbeat makes it panic.
             progress.told = 0
-            self._tell_commit(sender, progress)
+            self._send_commit_index(sender, progress)
             return
         else:
             progress.next = max(progress.match + 1, min(index + 1, progress.next - 1))
         if progress.next <= self._raft.log.last_index:
-            self._send(sender, progress)
+            self._send_append(sender, progress)
 
-    def _tell_commit(self, peer: int, progress: Progress) -> None:
-        """Send what heartbeats would carry, if the peer has not been sent it."""
+    def _send_commit_index(self, peer: int, progress: Progress) -> None:
+        """Send a peer the commit index, as a heartbeat would, unless it was already sent."""
         raft = self._raft
         commit = min(progress.match, raft.commit)
         if commit > progress.told:
             progress.told = commit
-            self._around.send(peer, type(raft).on_commit, raft.term, commit)
+            self._runtime.send(peer, type(raft).on_commit, raft.term, commit)
 
     # Commit
 
     def _commit(self) -> None:
-        """Commit what a quorum of the configuration in force has made durable."""
+        """Commit the entries that a quorum of the current voters has saved."""
         raft, progress = self._raft, self.progress
         voters = raft.state.voters
         if not voters:
             return
-        have = [self._durable if one == raft.id else progress[one].match for one in voters]
-        have.sort(reverse=True)
-        index = have[quorum(len(voters)) - 1]
+        match_indexes = [
+            self._durable_index if voter == raft.id else progress[voter].match for voter in voters
+        ]
+        match_indexes.sort(reverse=True)
+        index = match_indexes[quorum(len(voters)) - 1]
         # Only entries of the own term are committed by counting (raft's figure 8).
-        if index <= raft.commit or index < self._first_index:
+        if index <= raft.commit or index < self._term_start_index:
             return
         raft.advance(index)
         if self._ended:
             return
-        for peer, its in progress.items():
-            self._tell_commit(peer, its)
+        for peer, peer_progress in progress.items():
+            self._send_commit_index(peer, peer_progress)
         self._answer_reads()
 
     def configuration_applied(self) -> None:
-        """Replicate to who is on the list, and to nobody else."""
+        """Track the progress of exactly the peers that are on the member list."""
         raft = self._raft
         listed = (*raft.state.voters, *raft.state.learners)
-        for one in tuple(self.progress):
-            if one not in listed:
-                del self.progress[one]
-        for one in listed:
-            if one != raft.id and one not in self.progress:
-                self.progress[one] = Progress(next=raft.log.last_index + 1)
+        for member_id in tuple(self.progress):
+            if member_id not in listed:
+                del self.progress[member_id]
+        for member_id in listed:
+            if member_id != raft.id and member_id not in self.progress:
+                self.progress[member_id] = Progress(next=raft.log.last_index + 1)
         if raft.leadership is self:
-            self._around.after(0.0, self._commit_if_leading)
+            self._runtime.after(0.0, self._commit_if_leading)
 
     def _commit_if_leading(self) -> None:
-        """A smaller quorum may have what the larger one lacked."""
+        """Retry the commit after a membership change, because the quorum may be smaller now."""
         if not self._ended:
             self._commit()
 
     # Reads
 
-    def read_index(self, then: Callable[[int], None]) -> None:
-        """Answer once a quorum confirms that this is still the leader, with its commit index."""
-        self._reads.append(then)
+    def read_index(self, callback: Callable[[int], None]) -> None:
+        """Call `callback` with the commit index once a quorum has confirmed this leader."""
+        self._pending_reads.append(callback)
         self._answer_reads()
 
     def _answer_reads(self) -> None:
-        """Begin the round of heartbeats, once this term has committed something."""
+        """Start a heartbeat round for the pending reads, once this term has committed an entry."""
         raft = self._raft
-        if not self._reads or raft.commit < self._first_index:
+        if not self._pending_reads or raft.commit < self._term_start_index:
             return
-        reads, self._reads = self._reads, []
+        reads, self._pending_reads = self._pending_reads, []
         index = raft.commit
         if raft.state.voters == (raft.id,):
-            self._confirm(reads, index)
+            self._confirm_reads(reads, index)
             return
-        delay = 2 * self._around.random.uniform(0.0002, 0.001)
-        self._around.after(delay, self._confirm, reads, index)
+        delay = 2 * self._runtime.random.uniform(0.0002, 0.001)
+        self._runtime.after(delay, self._confirm_reads, reads, index)
 
-    def _confirm(self, reads: list[Callable[[int], None]], index: int) -> None:
-        """The heartbeats' answers are in.  Who is still in this term has elected nobody newer."""
+    def _confirm_reads(self, reads: list[Callable[[int], None]], index: int) -> None:
+        """Answer `reads` if a quorum is still in this term, which rules out a newer leader."""
         raft = self._raft
         confirmed = 0
         for voter in raft.state.voters:
-            peer = raft if voter == raft.id else self._around.peer(voter)
+            peer = raft if voter == raft.id else self._runtime.peer(voter)
             confirmed += peer is not None and peer.term == raft.term
         if self._ended or confirmed < quorum(len(raft.state.voters)):
             return
-        for then in reads:
-            then(index)
+        for callback in reads:
+            callback(index)
 
-    # Clocks
+    # Timers
 
     def review(self) -> None:
-        """Speak to peers that stand linked and don't follow; watch the quorum (CheckQuorum)."""
-        raft, around = self._raft, self._around
-        for one, progress in self.progress.items():
-            epoch = around.link_epoch(one)
+        """Send appends to peers that reconnected or do not follow, and run CheckQuorum's timer."""
+        raft, runtime = self._raft, self._runtime
+        for peer_id, progress in self.progress.items():
+            epoch = runtime.link_epoch(peer_id)
             if not epoch:
                 continue
-            peer = around.peer(one)
+            peer = runtime.peer(peer_id)
             follows = peer is not None and peer.leader == raft.id and peer.term == raft.term
             if epoch != progress.epoch or not (follows or progress.under_way):
-                self._send(one, progress)
+                self._send_append(peer_id, progress)
         if self._has_quorum():
             self.stop_clock()
         elif self._quorum_timer is None:
-            # It looks once per election time-out whether a quorum was heard of since it last did.
-            wait = raft.timing.election * (1 + around.random.random())
-            self._quorum_timer = around.after(wait, self._check_quorum)
+            # etcd checks once per election timeout whether a quorum was active since the last
+            # check.
+            wait = raft.timing.election * (1 + runtime.random.random())
+            self._quorum_timer = runtime.after(wait, self._check_quorum)
 
     def stop_clock(self) -> None:
-        """No need to look, or no tick comes."""
+        """Cancel the pending CheckQuorum, if there is one."""
         if self._quorum_timer is not None:
             self._quorum_timer.cancel()
             self._quorum_timer = None
 
     def _has_quorum(self) -> bool:
         raft = self._raft
-        heard = sum(voter == raft.id or self._around.hears(voter) for voter in raft.state.voters)
+        heard = sum(voter == raft.id or self._runtime.hears(voter) for voter in raft.state.voters)
         return heard >= quorum(len(raft.state.voters))
 
     def _check_quorum(self) -> None:
@@ -258,29 +272,28 @@ class Leadership:
         if not self._has_quorum():
             self._raft.become_follower(self._raft.term, 0)
 
-    # Hand-over
+    # Leadership transfer
 
     def hand_over(self, to: int) -> None:
         """Transfer leadership to a voter: bring it up to date, then have it campaign at once."""
-        self._hand_over_to = to
-        self._hand_over_timer = self._around.after(
-            self._raft.timing.election, self._give_hand_over_up
-        )
-        self._hand_over(to)
+        self._transferee = to
+        self._transfer_timer = self._runtime.after(self._raft.timing.election, self._abort_transfer)
+        self._maybe_send_timeout_now(to)
 
-    def _hand_over(self, peer: int) -> None:
+    def _maybe_send_timeout_now(self, peer: int) -> None:
+        """Tell `peer` to campaign if it is the transferee and has the whole log."""
         progress = self.progress.get(peer)
-        if peer != self._hand_over_to or progress is None:
+        if peer != self._transferee or progress is None:
             return
         if progress.match == self._raft.log.last_index:
-            self._around.send(peer, type(self._raft).on_time_out_now, self._raft.term)
+            self._runtime.send(peer, type(self._raft).on_time_out_now, self._raft.term)
 
-    def _give_hand_over_up(self) -> None:
-        self._hand_over_to = 0
+    def _abort_transfer(self) -> None:
+        self._transferee = 0
 
     def end(self) -> None:
-        """Another term, or no quorum: whatever was under way will not end here."""
+        """End this leadership: cancel its timers, and disable its pending callbacks."""
         self._ended = True
         self.stop_clock()
-        if self._hand_over_timer is not None:
-            self._hand_over_timer.cancel()
+        if self._transfer_timer is not None:
+            self._transfer_timer.cancel()

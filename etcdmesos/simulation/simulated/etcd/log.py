@@ -1,7 +1,7 @@
-"""The raft log: entries behind a snapshot.  Used in memory and, as made durable, on disk.
+"""The raft log: a snapshot and the entries after it.
 
-The same class serves both, because what is on disk is an older state of what is in memory.  Nothing
-here knows what an entry does.
+The same class models the log in memory and the log on disk, which is an older state of it.  This
+module does not interpret entries.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ __all__ = ["Entry", "Kind", "RaftLog"]
 
 
 class Kind(enum.IntEnum):
-    """What an entry does once it is committed."""
+    """The operation that an entry performs once it is committed."""
 
     NOOP = 0
-    """What every leader commits first."""
+    """The empty entry that every new leader commits first."""
     PUT = 1
     REVOKE = 2
     """Revocation of a lease that never existed: changes nothing."""
@@ -32,7 +32,7 @@ class Kind(enum.IntEnum):
     PROMOTE = 6
     REMOVE = 7
     USERS = 8
-    """From here on etcd answers its users alone, or everybody."""
+    """Authentication is enabled or disabled."""
     PASSWORD = 9
     """A user's password changes."""
     COMPACT = 10
@@ -43,17 +43,17 @@ CONFIGURATION_KINDS = (Kind.ADD, Kind.PROMOTE, Kind.REMOVE)
 
 
 class Entry(NamedTuple):
-    """One entry.  Its index is its place in the log."""
+    """A raft log entry.  Its index is its position in the log."""
 
     term: int
     kind: Kind
     data: Any = None
     request: int = 0
-    """Who waits for it, at the member that proposed it; 0: nobody."""
+    """The ID of the request that waits for the entry at the proposing member, or 0."""
 
 
 class RaftLog:
-    """Entries after `base_index`; what came before is in `base`, the state machine at that index.
+    """The entries after `base_index`, and `base`, the state machine at that index.
 
     `changed_from` is the lowest index whose entry changed since the last write to disk began.
     """
@@ -69,7 +69,7 @@ class RaftLog:
         self.rebased = False
 
     def copy(self) -> RaftLog:
-        """An independent copy, with nothing to be written."""
+        """Return an independent copy that has no unsaved changes."""
         copy = RaftLog(self.base, self.base_index, self.base_term)
         copy.entries = self.entries.copy()
         return copy
@@ -83,22 +83,22 @@ class RaftLog:
         return self.entries[-1].term if self.entries else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at `index`; None if it is not here (yet, or any more)."""
-        place = index - self.base_index - 1
-        if place == -1:
+        """Return the term of the entry at `index`, or None if it is compacted or not there yet."""
+        offset = index - self.base_index - 1
+        if offset == -1:
             return self.base_term
-        return self.entries[place].term if 0 <= place < len(self.entries) else None
+        return self.entries[offset].term if 0 <= offset < len(self.entries) else None
 
     def entry(self, index: int) -> Entry:
         return self.entries[index - self.base_index - 1]
 
     def after(self, index: int, limit: int) -> list[Entry]:
-        """At most `limit` entries after `index`."""
-        place = index - self.base_index
-        return self.entries[place : place + limit]
+        """Return at most `limit` entries after `index`."""
+        offset = index - self.base_index
+        return self.entries[offset : offset + limit]
 
     def append(self, entry: Entry) -> int:
-        """Add one at the end; its index."""
+        """Append `entry` and return its index."""
         self.entries.append(entry)
         index = self.base_index + len(self.entries)
         if self.changed_from is None or index < self.changed_from:
@@ -106,26 +106,27 @@ class RaftLog:
         return index
 
     def accept(self, previous: int, entries: list[Entry], commit: int) -> bool:
-        """Take a leader's entries after `previous`, dropping what conflicts; whether any was new.
+        """Append a leader's entries after index `previous`, and truncate conflicting ones.
 
-        Raises ImpossibleWorld if a committed entry conflicts: raft is broken.
+        Returns whether any entry was new.  Raises ImpossibleWorld if a committed entry conflicts,
+        which means that raft is broken.
         """
-        place = previous - self.base_index
-        own = self.entries
+        offset = previous - self.base_index
+        own_entries = self.entries
         for number, entry in enumerate(entries):
-            here = place + number
-            if here < 0:
+            position = offset + number
+            if position < 0:
                 continue
-            if here < len(own):
-                if own[here].term == entry.term:
+            if position < len(own_entries):
+                if own_entries[position].term == entry.term:
                     continue
-                if self.base_index + here + 1 <= commit:
+                if self.base_index + position + 1 <= commit:
                     raise ImpossibleWorld(f"a committed entry conflicts at {previous + number + 1}")
-                del own[here:]
-            first = self.base_index + here + 1
-            own.extend(entries[number:])
-            if self.changed_from is None or first < self.changed_from:
-                self.changed_from = first
+                del own_entries[position:]
+            first_new_index = self.base_index + position + 1
+            own_entries.extend(entries[number:])
+            if self.changed_from is None or first_new_index < self.changed_from:
+                self.changed_from = first_new_index
             return True
         return False
 

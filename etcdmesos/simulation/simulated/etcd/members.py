@@ -1,4 +1,4 @@
-"""Members and their ids, changes of the member list, and how etcd refuses."""
+"""Members and their IDs, membership changes, and etcd's error responses."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _DATA_LOSS = 15
 
 @frozen
 class Refusal:
-    """An answer of etcd that is a complaint."""
+    """An error response from etcd, with its gRPC code."""
 
     code: int
     text: str
@@ -72,7 +72,7 @@ NOT_LEADER = Refusal(_FAILED_PRECONDITION, "etcdserver: not leader")
 BAD_TRANSFEREE = Refusal(_FAILED_PRECONDITION, "etcdserver: bad leader transferee")
 UNHEALTHY = Refusal(_UNAVAILABLE, "etcdserver: unhealthy cluster")
 UNWELL = Refusal(_UNAVAILABLE, "etcd calls itself unhealthy", certain=False)
-"""/health, of which no code comes."""
+"""A failed /health check.  The real response has no gRPC code."""
 NOT_FOR_LEARNERS = Refusal(_UNAVAILABLE, "etcdserver: rpc not supported for learner")
 LEADER_CHANGED = Refusal(_UNAVAILABLE, "etcdserver: leader changed", certain=False)
 TIMED_OUT = Refusal(_UNAVAILABLE, "etcdserver: request timed out", certain=False)
@@ -81,23 +81,21 @@ TIMED_OUT_IN_TRANSFER = Refusal(
 )
 
 
-# Members and their ids, and what is asked before a change of the member list is proposed.
-#
-# Ids are worked out as etcd does it (server/etcdserver/api/membership): from peer URLs and token,
-# and for a member added later from peer URLs and the time, so that a new token means a new cluster
-# id and nobody gets an id twice.  What a *committed* change does to the list is in `state`.
+# IDs are computed as in etcd (server/etcdserver/api/membership): from the peer URLs and the token,
+# or for a member that is added later, from the peer URLs and the time.  A new token therefore means
+# a new cluster ID, and no ID is used twice.
 
 
 LEARNERS_MAX = 1
 READY_PERCENT = 90
 """A learner may be promoted once it has this much of the leader's log."""
 HEALTHY_SECONDS = 5.0
-"""A peer counts as connected, for adds and removals, once it was so for this long."""
+"""The time for which a peer must be connected to count in the checks of adds and removals."""
 
 
 @frozen
 class Member:
-    """One entry of the list; one that was added has no name until it has started."""
+    """An entry of the member list.  An added member has no name until it has started."""
 
     id: int
     peer_urls: tuple[str, ...]
@@ -110,21 +108,21 @@ class Member:
         return self.name != ""
 
     def published(self, name: str, client_urls: tuple[str, ...]) -> Member:
-        """This member, once it has told its name."""
+        """Return this member with the name and client URLs that it has published."""
         if (self.name, self.client_urls) == (name, client_urls):
             return self
         return evolve(self, name=name, client_urls=client_urls)
 
 
 def member_id(peer_urls: Iterable[str], token: str, now: int | None = None) -> int:
-    """The id of a member of the initial cluster (`token`) or of one added at `now`."""
+    """Return the ID of an initial member (from `token`), or of a member added at `now`."""
     text = "".join(sorted(peer_urls)) + token + ("" if now is None else str(now))
     return _hash(text.encode())
 
 
 def cluster_id(member_ids: Iterable[int]) -> int:
-    """The id of a cluster that begins with these members."""
-    return _hash(b"".join(one.to_bytes(8, "big") for one in sorted(member_ids)))
+    """Return the ID of a cluster that is bootstrapped with these members."""
+    return _hash(b"".join(member.to_bytes(8, "big") for member in sorted(member_ids)))
 
 
 def _hash(data: bytes) -> int:
@@ -132,42 +130,43 @@ def _hash(data: bytes) -> int:
 
 
 def initial_members(initial_cluster: str, token: str) -> dict[int, Member]:
-    """The members that `--initial-cluster` names, by id in the order of ids, with their names."""
-    urls: dict[str, list[str]] = {}
+    """Parse `--initial-cluster` into members, keyed and sorted by ID."""
+    urls_by_name: dict[str, list[str]] = {}
     for pair in initial_cluster.split(","):
         name, _, url = pair.partition("=")
-        urls.setdefault(name, []).append(url)
+        urls_by_name.setdefault(name, []).append(url)
     members = [
-        Member(member_id(found, token), tuple(sorted(found)), name) for name, found in urls.items()
+        Member(member_id(peer_urls, token), tuple(sorted(peer_urls)), name)
+        for name, peer_urls in urls_by_name.items()
     ]
     return {member.id: member for member in sorted(members, key=lambda member: member.id)}
 
 
 def hexadecimal(number: int) -> str:
-    """An id as etcd prints it."""
+    """Format an ID as etcd prints it."""
     return f"{number:016x}"
 
 
 def quorum(voters: int) -> int:
-    """How many of `voters` are a majority."""
+    """Return the size of a majority of `voters`."""
     return voters // 2 + 1
 
 
 def may_add_voter(members: Iterable[Member]) -> bool:
-    """Whether enough voters have started to add one more that has not."""
+    """Return whether the started voters are still a quorum after adding an unstarted one."""
     voters = [member for member in members if not member.learner]
     started = sum(member.started for member in voters)
     return (started == 1 and len(voters) == 1) or started >= quorum(len(voters) + 1)
 
 
 def may_remove_voter(members: Iterable[Member], removed: int) -> bool:
-    """Whether those that remain and have started are a quorum of those that remain."""
+    """Return whether the started voters are still a quorum without the member `removed`."""
     voters = [m for m in members if not m.learner and m.id != removed]
     return sum(member.started for member in voters) >= quorum(len(voters))
 
 
 def may_promote(members: Iterable[Member]) -> bool:
-    """Whether the started voters and the learner are a quorum of what the voters will be."""
+    """Return whether the started voters and the learner are a quorum after its promotion."""
     voters = [member for member in members if not member.learner]
     return sum(member.started for member in voters) + 1 >= quorum(len(voters) + 1)
 
@@ -175,7 +174,7 @@ def may_promote(members: Iterable[Member]) -> bool:
 def refusal_of_add(
     members: Sequence[Member], removed: Iterable[int], new: Member
 ) -> Refusal | None:
-    """Why a committed add is void; None if it is not."""
+    """Return the error with which a committed add is rejected, or None if it is valid."""
     if new.id in removed:
         return MEMBER_NOT_FOUND
     if any(member.id == new.id for member in members):
@@ -187,20 +186,18 @@ def refusal_of_add(
     return None
 
 
-# Changes of the member list: what is checked before one is proposed, and by whom.
-#
-# A leader's checks are made on the member that was asked, with its own view of who is connected; a
-# promotion is checked by the leader, to whom it is forwarded.  What a *committed* change does is
-# in `state`.
+# The checks before a membership change is proposed.  The member that receives an add or a removal
+# checks it against its own connections.  A promotion is forwarded to the leader, which checks it.
+# `state` applies the committed change.
 
 
-_FORWARD_AGAIN = 0.1
-_FINAL = (LEARNER_NOT_READY, MEMBER_NOT_FOUND, NOT_A_LEARNER)
-"""With these a forwarded promotion is over; after anything else it is tried again."""
+_FORWARD_RETRY_SECONDS = 0.1
+_FINAL_PROMOTION_ERRORS = (LEARNER_NOT_READY, MEMBER_NOT_FOUND, NOT_A_LEARNER)
+"""The errors that end a forwarded promotion.  After any other error it is retried."""
 
 
 class Reconfiguration:
-    """One process's calls that change the member list."""
+    """One process's handlers of MemberAdd, MemberRemove and MemberPromote."""
 
     def __init__(self, process: EtcdProcess, server: Server) -> None:
         self._process = process
@@ -209,19 +206,20 @@ class Reconfiguration:
     # Add
 
     def add(self, exchange: Exchange, peer_urls: tuple[str, ...], learner: bool) -> None:
-        """Answer with the new member."""
-        # The real id hangs on the wall clock's second; here every second is one of its own.
+        """Handle MemberAdd, and respond with the new member."""
+        # The real ID depends on the current second.  A counter makes it unique here.
         now = self._process.world.next_request()
         new = Member(member_id(peer_urls, "", now), tuple(sorted(peer_urls)), learner=learner)
-        refusal = self._refusal_of_add(new)
+        refusal = self._check_add(new)
         if refusal is not None:
             self._server.answer(exchange, refusal)
             return
         self._server.propose_for(
-            exchange, Kind.ADD, new, lambda result: result if _refused(result) else new
+            exchange, Kind.ADD, new, lambda result: result if _is_refusal(result) else new
         )
 
-    def _refusal_of_add(self, new: Member) -> Refusal | None:
+    def _check_add(self, new: Member) -> Refusal | None:
+        """Return the error of `--strict-reconfig-check` for adding `new`, or None."""
         process = self._process
         state = process.raft.state
         if not process.options.strict_reconfiguration:
@@ -239,43 +237,46 @@ class Reconfiguration:
 
     # Remove
 
-    def remove(self, exchange: Exchange, one: int) -> None:
-        """Answer once it is off the list."""
-        refusal = self._refusal_of_remove(one)
+    def remove(self, exchange: Exchange, target_id: int) -> None:
+        """Handle MemberRemove, and respond once the removal is applied."""
+        refusal = self._check_remove(target_id)
         if refusal is not None:
             self._server.answer(exchange, refusal)
             return
         self._server.propose_for(
-            exchange, Kind.REMOVE, one, lambda result: result if _refused(result) else None
+            exchange, Kind.REMOVE, target_id, lambda result: result if _is_refusal(result) else None
         )
 
-    def _refusal_of_remove(self, one: int) -> Refusal | None:
+    def _check_remove(self, target_id: int) -> Refusal | None:
+        """Return the error of `--strict-reconfig-check` for removing a member, or None."""
         process = self._process
         state = process.raft.state
-        member = state.members.get(one)
+        member = state.members.get(target_id)
         if not process.options.strict_reconfiguration or (member is not None and member.learner):
             return None
-        if not may_remove_voter(state.members.values(), one):
+        if not may_remove_voter(state.members.values(), target_id):
             return NOT_ENOUGH_STARTED
-        if one != process.member_id and not process.links.active(one):
-            return None  # Who is down is no part of the active quorum.
+        if target_id != process.member_id and not process.links.active(target_id):
+            return None  # A member that is down is not part of the active quorum.
         voters = len(state.voters)
         active = process.links.connected_voters(state.voters)
         return UNHEALTHY if active - 1 < quorum(voters - 1) else None
 
     # Promote
 
-    def promote(self, exchange: Exchange, one: int) -> None:
-        """Answer once the learner votes."""
+    def promote(self, exchange: Exchange, learner_id: int) -> None:
+        """Handle MemberPromote.  A follower forwards it, and retries while it has no leader."""
         if not exchange.open:
             return
         process = self._process
         if process.raft.leadership is not None:
-            self._promote_here(one, lambda answer: self._server.answer(exchange, answer))
+            self._promote_as_leader(
+                learner_id, lambda answer: self._server.answer(exchange, answer)
+            )
             return
         link = process.links.link(process.raft.leader)
         if link is None:
-            process.after(_FORWARD_AGAIN, self.promote, exchange, one)
+            process.after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
             return
         leader = link.process
         process.world.network.deliver(
@@ -283,31 +284,37 @@ class Reconfiguration:
             leader.host.name,
             leader.do,
             leader.server.promote_for_peer,
-            (one, lambda answer: self._answered(exchange, one, leader, answer)),
+            (
+                learner_id,
+                lambda answer: self._relay_promotion_result(exchange, learner_id, leader, answer),
+            ),
         )
 
-    def promote_for_peer(self, one: int, then: Callable[[Any], None]) -> None:
-        """A promotion that a follower forwards."""
+    def promote_for_peer(self, learner_id: int, callback: Callable[[Any], None]) -> None:
+        """Handle a promotion that a follower has forwarded."""
         if self._process.raft.leadership is None:
-            then(NOT_LEADER)
+            callback(NOT_LEADER)
         else:
-            self._promote_here(one, then)
+            self._promote_as_leader(learner_id, callback)
 
-    def _promote_here(self, one: int, then: Callable[[Any], None]) -> None:
-        refusal = self._refusal_of_promotion(one)
+    def _promote_as_leader(self, learner_id: int, callback: Callable[[Any], None]) -> None:
+        refusal = self._check_promotion(learner_id)
         if refusal is not None:
-            then(refusal)
+            callback(refusal)
             return
         self._server.propose_and(
-            Kind.PROMOTE, one, lambda result: then(result if _refused(result) else None)
+            Kind.PROMOTE,
+            learner_id,
+            lambda result: callback(result if _is_refusal(result) else None),
         )
 
-    def _refusal_of_promotion(self, one: int) -> Refusal | None:
+    def _check_promotion(self, learner_id: int) -> Refusal | None:
+        """Return why the leader rejects the promotion, or None."""
         process = self._process
         raft, leadership = process.raft, process.raft.leadership
         assert leadership is not None, "the leader checks"
-        progress = leadership.progress.get(one)
-        if progress is None and one != process.member_id:
+        progress = leadership.progress.get(learner_id)
+        if progress is None and learner_id != process.member_id:
             return MEMBER_NOT_FOUND
         if progress is not None and progress.match * 100 < READY_PERCENT * raft.log.last_index:
             return LEARNER_NOT_READY
@@ -315,19 +322,21 @@ class Reconfiguration:
             return None
         return NOT_ENOUGH_STARTED
 
-    def _answered(self, exchange: Exchange, one: int, leader: EtcdProcess, answer: Any) -> None:
-        """The leader has an answer; it still has to come back."""
-        final = answer is None or answer in _FINAL
+    def _relay_promotion_result(
+        self, exchange: Exchange, learner_id: int, leader: EtcdProcess, answer: Any
+    ) -> None:
+        """Deliver the leader's result to this follower, which then responds or retries."""
+        final = answer is None or answer in _FINAL_PROMOTION_ERRORS
         process = self._process
 
         def arrived() -> None:
             if final:
                 self._server.answer(exchange, answer)
             else:
-                process.after(_FORWARD_AGAIN, self.promote, exchange, one)
+                process.after(_FORWARD_RETRY_SECONDS, self.promote, exchange, learner_id)
 
         process.world.network.deliver(leader.host.name, process.host.name, process.do, arrived, ())
 
 
-def _refused(result: Any) -> bool:
+def _is_refusal(result: Any) -> bool:
     return isinstance(result, Refusal)

@@ -1,4 +1,4 @@
-"""How a simulated etcd is started: the flags that matter, typed, also read from real arguments."""
+"""The flags of a simulated etcd, and the differences between etcd versions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OPTIONS_WITH_EFFECT = (
     "heartbeat-interval", "election-timeout", "pre-vote", "snapshot-count", "quota-backend-bytes",
 )  # fmt: skip
 """The names in -etcd-option that change the simulated etcd."""
-_WITHOUT_EFFECT = (
+_IGNORED_FLAGS = (
     "logger", "log-outputs", "log-level", "listen-peer-urls", "listen-client-urls",
     "auto-compaction-mode", "auto-compaction-retention", "max-wals", "listen-metrics-urls",
     "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "peer-cert-file",
@@ -40,54 +40,53 @@ class EtcdOptions:
     initial_cluster_state: str = "new"
     force_new_cluster: bool = False
     pre_vote: bool | None = None
-    """None: as the version has it by default."""
+    """The value of `--pre-vote`, or None for the version's default."""
     strict_reconfiguration: bool = True
     peers_have_certificates: bool = False
-    """Whether nobody else is answered at the peer URL."""
+    """Whether the peer URL requires a client certificate."""
     quota_bytes: int = 2 * 1024**3
     snapshot_count: int = 100_000
     timing: Timing = field(factory=Timing)
 
     @classmethod
     def from_arguments(cls, arguments: Sequence[str]) -> EtcdOptions:
-        """The options in `--name=value` arguments.  Raises ImpossibleWorld for one not known."""
-        given: dict[str, str] = {}
+        """Parse `--name=value` arguments.  Raises ImpossibleWorld for an unknown flag."""
+        flags: dict[str, str] = {}
         for argument in arguments:
             name, separator, value = argument.lstrip("-").partition("=")
-            given[name] = value if separator else "true"
-        for ignored in _WITHOUT_EFFECT:
-            given.pop(ignored, None)
-        heartbeat = float(given.pop("heartbeat-interval", "100")) / 1000
-        election = float(given.pop("election-timeout", "1000")) / 1000
-        quota = int(given.pop("quota-backend-bytes", "0")) or 2 * 1024**3
-        pre_vote = given.pop("pre-vote", None)
+            flags[name] = value if separator else "true"
+        for ignored in _IGNORED_FLAGS:
+            flags.pop(ignored, None)
+        heartbeat = float(flags.pop("heartbeat-interval", "100")) / 1000
+        election = float(flags.pop("election-timeout", "1000")) / 1000
+        quota = int(flags.pop("quota-backend-bytes", "0")) or 2 * 1024**3
+        pre_vote = flags.pop("pre-vote", None)
         options = cls(
-            name=given.pop("name"),
-            data_directory=given.pop("data-dir"),
-            peer_url=given.pop("initial-advertise-peer-urls"),
-            client_url=given.pop("advertise-client-urls"),
-            initial_cluster=given.pop("initial-cluster", ""),
-            token=given.pop("initial-cluster-token", "etcd-cluster"),
-            initial_cluster_state=given.pop("initial-cluster-state", "new"),
-            force_new_cluster=given.pop("force-new-cluster", "false") == "true",
+            name=flags.pop("name"),
+            data_directory=flags.pop("data-dir"),
+            peer_url=flags.pop("initial-advertise-peer-urls"),
+            client_url=flags.pop("advertise-client-urls"),
+            initial_cluster=flags.pop("initial-cluster", ""),
+            token=flags.pop("initial-cluster-token", "etcd-cluster"),
+            initial_cluster_state=flags.pop("initial-cluster-state", "new"),
+            force_new_cluster=flags.pop("force-new-cluster", "false") == "true",
             pre_vote=None if pre_vote is None else pre_vote == "true",
-            strict_reconfiguration=given.pop("strict-reconfig-check", "true") == "true",
-            peers_have_certificates=given.pop("peer-client-cert-auth", "false") == "true",
+            strict_reconfiguration=flags.pop("strict-reconfig-check", "true") == "true",
+            peers_have_certificates=flags.pop("peer-client-cert-auth", "false") == "true",
             quota_bytes=quota,
-            snapshot_count=int(given.pop("snapshot-count", "100000")),
+            snapshot_count=int(flags.pop("snapshot-count", "100000")),
             timing=Timing(heartbeat, election),
         )
-        if given:
+        if flags:
             raise ImpossibleWorld(
-                f"the simulated etcd does not support these flags: {sorted(given)}"
+                f"the simulated etcd does not support these flags: {sorted(flags)}"
             )
         return options
 
 
-# What differs between the versions of etcd, each as a question that a version answers.
-#
-# Every difference was seen on the real thing (the contract tests) or read in etcd's source and
-# changelogs; the parts that need one ask here and never compare numbers themselves.
+# Each difference between etcd versions is a property of `Version`, so other modules never compare
+# version numbers.  Every difference was observed in the contract tests, or read in etcd's source
+# and changelogs.
 
 
 @frozen(slots=False)
@@ -98,7 +97,7 @@ class Version:
 
     @cached_property
     def numbers(self) -> tuple[int, int, int]:
-        """Major, minor, patch."""
+        """Return the major, minor and patch numbers."""
         parts = self.text.split(".")
         if len(parts) != 3 or not all(part.isdecimal() for part in parts):
             raise ImpossibleWorld(f"not an etcd version: {self.text!r}")
@@ -113,41 +112,41 @@ class Version:
 
     @property
     def pre_vote_by_default(self) -> bool:
-        """`--pre-vote` is on by default since 3.5."""
+        """Return whether `--pre-vote` is on by default."""
         return self.minor >= (3, 5)
 
     @property
     def lists_members_linearizably(self) -> bool:
-        """MemberList knows `linearizable` since 3.5; before it always answers locally."""
+        """Return whether MemberList supports `linearizable`.  In 3.4 it is always local."""
         return self.minor >= (3, 5)
 
     @property
     def adds_with_a_quorum(self) -> bool:
-        """Since 3.5.30 and 3.6.11 an add needs a quorum of the list to come, not every voter."""
+        """Return whether MemberAdd needs only a quorum of the enlarged cluster, not every voter."""
         if self.minor == (3, 5):
             return self.numbers >= (3, 5, 30)
         return self.numbers >= (3, 6, 11)
 
     @property
     def removed_exit_status(self) -> int:
-        """The exit status of a member that learns of its removal before it serves."""
+        """Return the exit status of a member that learns of its removal before it serves."""
         return 0 if self.minor == (3, 4) else 1
 
     @property
     def learner_gives_snapshots(self) -> bool:
-        """3.4 refuses every stream on a learner."""
+        """Return whether a learner serves Snapshot.  3.4 rejects every stream on a learner."""
         return self.minor >= (3, 5)
 
     @property
     def guards_its_status(self) -> bool:
-        """Where users are on, Status, the list and revocations need one since 3.4.44 and 3.5.28."""
+        """Return whether Status, MemberList and LeaseRevoke need a login when auth is enabled."""
         if self.minor == (3, 4):
             return self.numbers >= (3, 4, 44)
         return self.numbers >= (3, 5, 28)
 
     @property
     def bumps_revisions(self) -> bool:
-        """`snapshot restore --bump-revision` came in 3.4.27 and 3.5.10."""
+        """Return whether `snapshot restore` has `--bump-revision`."""
         if self.minor == (3, 4):
             return self.numbers >= (3, 4, 27)
         return self.numbers >= (3, 5, 10)

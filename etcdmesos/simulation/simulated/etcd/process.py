@@ -1,8 +1,7 @@
-"""An etcd process: from its start to its exit, on one host, with one data directory.
+"""An etcd process from its start to its exit, on one host and with one data directory.
 
-It owns what belongs to a run of the program: the write-ahead log's writes, the timers, the links to
-peers, the moment from which it serves clients.  Consensus is in `raft`, the answers to clients are
-in `server`, how a start ends in joining, founding or exiting is in `boot`.
+The process owns its WAL writer, its timers and its links to peers.  Consensus is in `raft`, the
+client API is in `server`, and the startup is in `boot`.
 """
 
 from __future__ import annotations
@@ -33,25 +32,25 @@ PANICKED = 2
 REMOVED = "the member has been permanently removed from the cluster"
 NO_SPACE = "no space left on device"
 
-_PUBLISH_AGAIN = 7.0
-"""Seconds, etcd's request time-out, after which a lost publication is proposed again."""
-_BACKEND_FLUSH = 0.1
+_PUBLISH_RETRY_SECONDS = 7.0
+"""etcd's request timeout, after which a lost publish entry is proposed again."""
+_BACKEND_FLUSH_SECONDS = 0.1
 """Seconds between two commits of the backend's file."""
-_LEAVE_AFTER = 1.0
-"""Seconds a member goes on after applying its own removal, so that others can learn of it."""
+_EXIT_AFTER_REMOVAL_SECONDS = 1.0
+"""The time that a member runs after applying its own removal, so that others can learn of it."""
 
 
 class Phase(enum.Enum):
-    """Where a process is between its start and its end."""
+    """The stage of a process's life cycle."""
 
     STARTING = "starting"
     RUNNING = "running"
-    """Raft runs and peers are answered; clients only once `ready`."""
+    """Raft runs and peers are served.  Clients are served only once the process is `ready`."""
     ENDED = "ended"
 
 
 class EtcdProcess:
-    """One run of etcd.  `status` is the exit status once it has ended; signals count negative."""
+    """One run of etcd.  `status` is its exit status, which is negative after a signal."""
 
     def __init__(
         self,
@@ -70,11 +69,11 @@ class EtcdProcess:
         self.status: int | None = None
         self.paused = False
         self.ready = False
-        """It has published itself through raft and answers clients."""
+        """Whether the member has published itself through raft, and so serves clients."""
         self.silent = False
         """A slow fsync keeps the process from sending anything to its peers."""
         self.log: list[str] = []
-        """What it logs that anybody might look for."""
+        """The log lines that the executor or a test may look for."""
         self.directory: DataDirectory | None = None
         self.replaying: DataDirectory | None = None
         """The data whose log it is replaying slowly.  Meanwhile it answers on its peer port."""
@@ -82,28 +81,28 @@ class EtcdProcess:
         self.server = Server(self)
         self.writer = Writer(self)
         self._raft: Raft | None = None
-        self._inbox: list[tuple[Callable[..., object], Any]] = []
-        self._held: list[tuple[int, Callable[..., None], Any]] = []
+        self._deferred_calls: list[tuple[Callable[..., object], Any]] = []
+        self._unsent_messages: list[tuple[int, Callable[..., None], Any]] = []
         self._leaving = False
         self._batch_began = 0.0
         self._flushed = 0
 
-    # What others look at
+    # State
 
     @property
     def running(self) -> bool:
-        """Whether the process exists, in whatever state it is."""
+        """Return whether the process has not exited.  It may be starting or paused."""
         return self.phase is not Phase.ENDED
 
     @property
     def raft(self) -> Raft:
-        """Its consensus, once it runs."""
+        """Return the raft node, which exists once the startup has finished."""
         assert self._raft is not None, "the process has not come that far"
         return self._raft
 
     @property
     def serving_peers(self) -> bool:
-        """Whether its peer port is open."""
+        """Return whether raft is running and serves peers."""
         return self.phase is Phase.RUNNING
 
     @property
@@ -115,13 +114,13 @@ class EtcdProcess:
         return self.directory.cluster_id if self.directory is not None else 0
 
     def listed(self) -> tuple[Member, ...]:
-        """The member list that its peer port returns.  It needs no quorum, and may be old."""
+        """Return the member list that the peer port serves, without quorum and perhaps stale."""
         return self.replaying.first_members() if self.replaying else self.raft.state.list()
 
-    # Life
+    # Life cycle
 
     def run(self, directory: DataDirectory, raft: Raft, wait: float | None) -> None:
-        """Serve peers from now on."""
+        """Start raft with a first election timeout of `wait`, and publish this member."""
         self.directory = directory
         self.replaying = None
         self._raft = raft
@@ -136,45 +135,49 @@ class EtcdProcess:
         self._publish()
 
     def _publish(self) -> None:
+        """Propose this member's name and client URL, and retry until the entry is applied."""
         if self.ready:
             return
         data = (self.member_id, self.options.name, (self.options.client_url,))
-        self.server.propose(Kind.PUBLISH, data, request=0, deadline=self.clock.now + _PUBLISH_AGAIN)
-        self.after(_PUBLISH_AGAIN, self._publish)
+        self.server.propose(
+            Kind.PUBLISH, data, request=0, deadline=self.clock.now + _PUBLISH_RETRY_SECONDS
+        )
+        self.after(_PUBLISH_RETRY_SECONDS, self._publish)
 
     def kill(self) -> None:
-        """SIGKILL: what is not durable is gone."""
+        """Simulate SIGKILL, which loses all unsaved state."""
         self._end(KILLED, "killed")
 
     def terminate(self) -> None:
-        """SIGTERM: a leader hands over first; then everything is written and the process ends."""
-        self.after(0.0, self._hand_over_and_end)
+        """Simulate SIGTERM: transfer leadership if leading, save everything, and exit."""
+        self.after(0.0, self._shut_down_gracefully)
 
-    def _hand_over_and_end(self) -> None:
+    def _shut_down_gracefully(self) -> None:
         raft = self._raft
-        to = self._best_successor()
-        if raft is None or raft.leadership is None or not to:
+        transferee = self._choose_transferee()
+        if raft is None or raft.leadership is None or not transferee:
             self._end(TERMINATED, "terminated")
             return
-        raft.leadership.hand_over(to)
+        raft.leadership.hand_over(transferee)
         self.after(0.05 + 0.1 * self.random.random(), self._end, TERMINATED, "terminated")
 
-    def _best_successor(self) -> int:
+    def _choose_transferee(self) -> int:
+        """Return the longest-connected other voter, or 0 if there is none or this is no leader."""
         if self._raft is None or self._raft.role is not Role.LEADER:
             return 0
-        others = [one for one in self._raft.state.voters if one != self.member_id]
+        others = [voter for voter in self._raft.state.voters if voter != self.member_id]
         return self.links.longest_connected(others)
 
     def exit(self, status: int, reason: str) -> None:
-        """End by itself."""
+        """Log `reason` and exit with `status`."""
         self._end(status, reason)
 
     def panic(self, reason: str) -> None:
-        """End because what it sees can't be."""
+        """Crash with a Go panic."""
         self._end(PANICKED, f"panic: {reason}")
 
     def pause(self) -> None:
-        """SIGSTOP: it does nothing, and its sockets stay open."""
+        """Simulate SIGSTOP: the process does nothing, but its sockets stay open."""
         if self.paused or not self.running:
             return
         self.paused = True
@@ -183,28 +186,28 @@ class EtcdProcess:
         self.world.relink()
 
     def resume(self) -> None:
-        """SIGCONT: it goes on with whatever has arrived meanwhile."""
+        """Simulate SIGCONT, and run the calls that were deferred during the pause."""
         if not self.paused or not self.running:
             return
         self.paused = False
-        inbox, self._inbox = self._inbox, []
+        deferred, self._deferred_calls = self._deferred_calls, []
         self.world.relink()
-        for function, arguments in inbox:
+        for function, arguments in deferred:
             if self.running:
                 function(*arguments)
 
     def flip(self, key: str) -> None:
-        """The value of `key` changes in the backend's file, which etcd reads without a checksum."""
-        self._suffer(Flip(key, self.cluster_id, self.member_id))
+        """Corrupt the value of `key` in the backend file, which etcd reads without a checksum."""
+        self._corrupt_backend(Flip(key, self.cluster_id, self.member_id))
         self.world.tell(self, f"has a wrong value of {key}")
 
     def lose_last_write(self) -> None:
-        """The backend lacks it, although its entry counts as applied."""
+        """Drop the last write from the backend, although its entry counts as applied."""
         key = next(reversed(self.raft.state.keys))
-        self._suffer(Flip(key, self.cluster_id, self.member_id, lost=True))
+        self._corrupt_backend(Flip(key, self.cluster_id, self.member_id, lost=True))
         self.world.tell(self, f"has lost {key}")
 
-    def _suffer(self, flip: Flip) -> None:
+    def _corrupt_backend(self, flip: Flip) -> None:
         assert self.directory is not None
         self.raft.state.suffer(flip)
         for log in (self.raft.log, self.directory.log):
@@ -212,6 +215,7 @@ class EtcdProcess:
             log.base.suffer(flip)
 
     def _end(self, status: int, reason: str) -> None:
+        """Stop the process, decide what has reached the disk, and release its resources."""
         if not self.running:
             return
         self.log.append(reason)
@@ -225,7 +229,7 @@ class EtcdProcess:
         self.status = status
         self.ready = False
         self.paused = False
-        self._inbox.clear()
+        self._deferred_calls.clear()
         if self.directory is not None and self.directory.holder is self:
             self.directory.holder = None
         self.server.close()
@@ -234,24 +238,25 @@ class EtcdProcess:
             self.on_exit(self)
 
     def _flushed_index(self, *, flush: bool) -> int:
+        """Return the last index that the backend has written to its file."""
         applied = self.raft.state.applied
-        if flush or self.clock.now - self._batch_began >= _BACKEND_FLUSH:
+        if flush or self.clock.now - self._batch_began >= _BACKEND_FLUSH_SECONDS:
             return applied
         return self._flushed
 
-    # Surroundings of raft
+    # RaftRuntime
 
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call later, unless the process ends; one that is paused calls when it goes on."""
+        """Call `function` after `delay`.  A pause postpones the call, and an exit drops it."""
         due = self.host.next_run(self.clock.now + delay)
         return self.clock.call_at(due, self.do, function, arguments)
 
     def do(self, function: Callable[..., object], arguments: Any) -> None:
-        """Call now, or when the process goes on; not at all once it has ended."""
+        """Call `function` as soon as the process is unpaused and has CPU, unless it has exited."""
         if self.phase is Phase.ENDED:
             return
         if self.paused:
-            self._inbox.append((function, arguments))
+            self._deferred_calls.append((function, arguments))
         elif self.host.cpu_wait():
             self.after(0.0, function, *arguments)
         else:
@@ -260,7 +265,7 @@ class EtcdProcess:
     def send(self, to: int, method: Callable[..., None], *arguments: Any) -> None:
         """Send a raft message over the link to a peer; without a link it is lost."""
         if self.silent:
-            self._held.append((to, method, arguments))
+            self._unsent_messages.append((to, method, arguments))
             return
         link = self.links.link(to)
         if link is not None:
@@ -270,30 +275,35 @@ class EtcdProcess:
             )
 
     def be_silent(self, silent: bool) -> None:
-        """The loop that writes to disk also sends to peers: while it waits, nothing is sent."""
+        """Hold back messages to peers during a slow fsync, or release them afterwards.
+
+        In etcd, the loop that writes to disk also sends to peers.
+        """
         self.silent = silent
-        held, self._held = self._held, []
+        held, self._unsent_messages = self._unsent_messages, []
         for to, method, arguments in held:
             self.send(to, method, *arguments)
         self.world.review()
 
     def take(self, sender: EtcdProcess, method: Callable[..., None], arguments: Any) -> None:
-        """A raft message has arrived."""
+        """Handle a raft message, unless its sender knows that this member was removed."""
         if self.phase is Phase.RUNNING and self.member_id not in sender.removed_peers():
-            self.do(self._take, (sender, method, arguments))
+            self.do(self._handle_message, (sender, method, arguments))
 
-    def _take(self, sender: EtcdProcess, method: Callable[..., None], arguments: Any) -> None:
+    def _handle_message(
+        self, sender: EtcdProcess, method: Callable[..., None], arguments: Any
+    ) -> None:
         raft = self.raft
         if sender.member_id not in raft.state.removed:
             method(raft, sender.member_id, *arguments)
 
     def removed_peers(self) -> dict[int, None]:
-        """The ids it will not speak with."""
+        """Return the IDs of the removed members, whose messages are rejected."""
         return self._raft.state.removed if self._raft is not None else {}
 
-    def peer(self, one: int) -> Raft | None:
-        """The raft of a peer to which the link stands."""
-        link = self.links.link(one)
+    def peer(self, peer_id: int) -> Raft | None:
+        """Return the raft node of a linked peer, or None."""
+        link = self.links.link(peer_id)
         return link.process.raft if link is not None else None
 
     def hears(self, peer: int) -> bool:
@@ -304,27 +314,27 @@ class EtcdProcess:
         # Raft's ticks stop during an fsync, so a member whose own disk is as slow misses nothing.
         return not link.process.silent or 0.0 < link.process.host.disk.delay <= self.host.disk.delay
 
-    def link_epoch(self, one: int) -> int:
-        link = self.links.link(one)
+    def link_epoch(self, peer_id: int) -> int:
+        link = self.links.link(peer_id)
         return link.epoch if link is not None else 0
 
-    def save(self, then: Callable[[], None]) -> None:
-        """Make log and hard state durable as they are now, then call."""
+    def save(self, callback: Callable[[], None]) -> None:
+        """Save the log and hard state, then call `callback`.  Exit if the disk is full."""
         if self.world.out_of_space(self.host):
             self.after(0.0, self.exit, 1, f"failed to save Raft hard state and entries: {NO_SPACE}")
         else:
-            self.writer.save(then)
+            self.writer.save(callback)
 
     def applied(self, index: int, entry: Entry, result: Any) -> None:
-        """An entry was applied: count it, answer who waits, act on changes of the list."""
+        """Handle an applied entry: track backend flushes, act on it, and respond to its client."""
         now = self.clock.now
-        if now - self._batch_began >= _BACKEND_FLUSH:
+        if now - self._batch_began >= _BACKEND_FLUSH_SECONDS:
             self._flushed = index - 1
             self._batch_began = now
         if self.world.on_applied is not None:
             self.world.on_applied(self, index, entry)
         if entry.kind in CONFIGURATION_KINDS:
-            self._list_changed()
+            self._on_membership_changed()
         elif entry.kind is Kind.PUBLISH and entry.data[0] == self.member_id and not self.ready:
             self.ready = True
             self.world.tell(self, "ready")
@@ -333,48 +343,49 @@ class EtcdProcess:
         self._compact(index)
 
     def snapshot_installed(self) -> None:
-        """The leader's backend has replaced its own."""
+        """Handle a leader's snapshot, which has replaced the backend and the member list."""
         self.world.tell(self, "has the leader's snapshot")
-        self._list_changed()
+        self._on_membership_changed()
 
-    def _list_changed(self) -> None:
-        """The member list is another."""
+    def _on_membership_changed(self) -> None:
+        """Update replication and peer addresses, and exit soon if this member was removed."""
         raft = self.raft
         if raft.leadership is not None:
             raft.leadership.configuration_applied()
         self.links.learn(raft.state.members.values())
         if self.member_id in raft.state.removed:
-            self.leave(_LEAVE_AFTER)
+            self.leave(_EXIT_AFTER_REMOVAL_SECONDS)
 
     def leave(self, delay: float) -> None:
-        """It has learnt of its own removal: end soon."""
+        """Schedule the exit of a member that has learned of its own removal."""
         if not self._leaving:
             self._leaving = True
-            self.after(delay, self._leave)
+            self.after(delay, self._exit_as_removed)
 
-    def _leave(self) -> None:
+    def _exit_as_removed(self) -> None:
         status = 0 if self.ready else self.world.version_of(self).removed_exit_status
         self.exit(status, REMOVED)
 
     def _compact(self, index: int) -> None:
-        """Every `--snapshot-count` entries, leave the old ones to a snapshot."""
-        raft, count = self.raft, self.options.snapshot_count
-        keep = min(count, 5000)
-        if index - raft.log.base_index >= count + keep:
-            behind = index - keep
+        """Compact the raft log every `--snapshot-count` entries, keeping some for slow peers."""
+        raft = self.raft
+        count = self.options.snapshot_count
+        catch_up_entries = min(count, 5000)
+        if index - raft.log.base_index >= count + catch_up_entries:
+            compact_index = index - catch_up_entries
             base = raft.log.base.copy()
-            for old in range(raft.log.base_index + 1, behind + 1):
-                base.apply(old, raft.log.entry(old))
-            raft.log.compact(behind, base)
+            for old_index in range(raft.log.base_index + 1, compact_index + 1):
+                base.apply(old_index, raft.log.entry(old_index))
+            raft.log.compact(compact_index, base)
 
     def elected(self) -> None:
-        """This member has just become leader."""
+        """Report that this member has become leader."""
         self.world.tell(self, f"leader in term {self.raft.term}")
         if self.world.on_elected is not None:
             self.world.on_elected(self)
 
     def changed(self) -> None:
-        """A role or a leader is another."""
+        """Notify the server and update all timers, after raft's role or leader has changed."""
         if self.phase is Phase.RUNNING:
             self.server.leader_changed()
             self.world.review()

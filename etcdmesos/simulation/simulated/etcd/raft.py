@@ -1,14 +1,16 @@
-"""Raft as one member runs it: terms, votes, the log, and what is committed and applied.
+"""One member's raft node: terms, votes, the log, and the commit and applied indexes.
 
-Terms, votes, appends and their answers are messages with latencies, and every promise is durable
-before it is made (etcd-io/raft's rules, read in its source: CheckQuorum with leases, pre-vote,
-election restriction, commit by counting only entries of the own term).  Heartbeats are not: while
-the link to a leader stands, a follower is *fed* and nothing happens; when a link, a role or a list
-changes, `review` looks again at who is fed and who has a quorum, and starts or stops the clocks
-that heartbeats would have driven.  An idle healthy cluster therefore costs nothing.
+Votes, appends and their replies are messages with latencies, and a member saves its state before it
+grants a vote or acknowledges entries.  The rules follow the source of etcd-io/raft: CheckQuorum
+with leases, pre-vote, the election restriction, and committing only entries of the current term by
+counting replicas.
 
-What only a leader does is in `leadership`; the process around (disk, links, clients) is not known
-here beyond `Surroundings`.
+Heartbeats are not simulated as messages, so an idle healthy cluster costs nothing.  A follower is
+assumed to receive them while its link to the leader is up.  When a link, a role or the member list
+changes, `update_timers` starts or stops the timers that heartbeats would have reset.
+
+The leader's part is in `leadership`.  Raft reaches the disk and its peers only through
+`RaftRuntime`.
 """
 
 from __future__ import annotations
@@ -28,12 +30,12 @@ __all__ = ["Raft"]
 
 
 class Raft:
-    """One member's consensus, while its process runs."""
+    """The raft node of one running etcd process."""
 
     def __init__(
         self,
         own_id: int,
-        around: Surroundings,
+        runtime: Surroundings,
         log: RaftLog,
         state: State,
         hard_state: HardState,
@@ -42,7 +44,7 @@ class Raft:
         pre_vote: bool,
     ) -> None:
         self.id = own_id
-        self.around = around
+        self.around = runtime
         self.log = log
         self.state = state
         self.timing = timing
@@ -52,45 +54,48 @@ class Raft:
         self.commit = hard_state.commit
         self.role = Role.FOLLOWER
         self.leader = 0
-        """The leader this member knows; 0: none.  Stale until its own clock runs out, and on a
-        learner, which never campaigns, for ever (seen on 3.4.23 and 3.5.30)."""
+        """The ID of the last known leader, or 0.
+
+        It stays until the election timeout, and forever on a learner, which never campaigns (seen
+        on 3.4.23 and 3.5.30).
+        """
         self.leadership: Leadership | None = None
         self.election_timer: Timer | None = None
         self._votes: dict[int, bool] = {}
-        self._unfed_since: float | None = None
-        self._first_wait: float | None = None
+        self._no_heartbeats_since: float | None = None
+        self._first_election_timeout: float | None = None
 
     @property
     def hard_state(self) -> HardState:
-        """What the next write makes durable."""
+        """Return the hard state that the next WAL write will save."""
         return HardState(self.term, self.vote, self.commit)
 
-    # Clocks
+    # Timers
 
     def start(self, wait: float | None) -> None:
-        """Begin; the first election time-out lasts `wait` seconds, drawn if None."""
-        self._first_wait = wait
+        """Set the first election timeout to `wait` seconds.  With None it is random as usual."""
+        self._first_election_timeout = wait
 
     def review(self) -> None:
-        """Start and stop the clocks as links and roles are now.  Changes neither role nor log."""
+        """Start or stop the timers to match the current links and roles."""
         if self.leadership is not None:
             self.leadership.review()
-        elif self._fed():
-            self._unfed_since = None
-            self._stop_clock()
+        elif self._receives_heartbeats():
+            self._no_heartbeats_since = None
+            self._stop_election_timer()
         else:
-            if self._unfed_since is None:
-                self._unfed_since = self.around.clock.now
+            if self._no_heartbeats_since is None:
+                self._no_heartbeats_since = self.around.clock.now
             if self.election_timer is None:
-                self._start_clock()
+                self._start_election_timer()
 
     def stop_clocks(self) -> None:
-        """The process is paused: no tick comes."""
-        self._stop_clock()
+        """Stop all timers, because a paused process gets no ticks."""
+        self._stop_election_timer()
         if self.leadership is not None:
             self.leadership.stop_clock()
 
-    def _fed(self) -> bool:
+    def _receives_heartbeats(self) -> bool:
         if self.role is not Role.FOLLOWER or not self.leader:
             return False
         leader = self.around.peer(self.leader)
@@ -101,28 +106,28 @@ class Raft:
             and self.around.hears(self.leader)
         )
 
-    def _start_clock(self) -> None:
+    def _start_election_timer(self) -> None:
         if self.id not in self.state.voters:
-            return  # A learner, and who is not on the list, never campaigns.
-        around, timing = self.around, self.timing
-        if self._first_wait is not None:
-            wait, self._first_wait = self._first_wait, None
+            return  # Learners and non-members never campaign.
+        runtime, timing = self.around, self.timing
+        if self._first_election_timeout is not None:
+            wait, self._first_election_timeout = self._first_election_timeout, None
         else:
             # The last heartbeat was up to one interval ago.
-            wait = timing.election * (1 + around.random.random())
-            wait -= timing.heartbeat * around.random.random()
-        self.election_timer = around.after(wait, self._election_time_out)
+            wait = timing.election * (1 + runtime.random.random())
+            wait -= timing.heartbeat * runtime.random.random()
+        self.election_timer = runtime.after(wait, self._on_election_timeout)
 
-    def _stop_clock(self) -> None:
+    def _stop_election_timer(self) -> None:
         if self.election_timer is not None:
             self.election_timer.cancel()
             self.election_timer = None
 
-    def _restart_clock(self) -> None:
-        self._stop_clock()
-        self._start_clock()
+    def _restart_election_timer(self) -> None:
+        self._stop_election_timer()
+        self._start_election_timer()
 
-    def _election_time_out(self) -> None:
+    def _on_election_timeout(self) -> None:
         self.election_timer = None
         self.campaign()
         self.review()
@@ -130,7 +135,7 @@ class Raft:
     # Elections
 
     def campaign(self, *, transfer: bool = False) -> None:
-        """Try to become leader; `transfer`: because the old leader asked for it."""
+        """Start an election.  `transfer` marks a leadership transfer, which skips the pre-vote."""
         if self.role is Role.LEADER or self.id not in self.state.voters:
             return
         if self.pre_vote and not transfer:
@@ -142,7 +147,7 @@ class Raft:
         self.role = Role.PRE_CANDIDATE
         self.leader = 0
         self._votes = {self.id: True}
-        self._restart_clock()
+        self._restart_election_timer()
         self.around.changed()
         if quorum(len(self.state.voters)) == 1:
             self._become_candidate(transfer=False)
@@ -155,7 +160,7 @@ class Raft:
         self.term += 1
         self.vote = self.id
         self._votes = {}
-        self._restart_clock()
+        self._restart_election_timer()
         self.around.changed()
         term = self.term
 
@@ -188,25 +193,25 @@ class Raft:
                 return
             if not pre:
                 self.become_follower(term, 0)
-        may = (
+        can_vote = (
             self.vote == sender
             or (self.vote == 0 and self.leader == 0)
             or (pre and term > self.term)
         )
         up_to_date = (last_term, last_index) >= (self.log.last_term, self.log.last_index)
-        if not (may and up_to_date):
+        if not (can_vote and up_to_date):
             self.around.send(sender, Raft.on_vote_reply, self.term, False, pre)
         elif pre:
-            # The term of the vote to come; a refusal carries the voter's own.
+            # A granted pre-vote carries the future term, and a rejection the voter's own.
             self.around.send(sender, Raft.on_vote_reply, term, True, pre)
         else:
-            self._grant(sender)
+            self._grant_vote(sender)
 
-    def _grant(self, candidate: int) -> None:
+    def _grant_vote(self, candidate: int) -> None:
         self.vote = candidate
         term = self.term
         if self.election_timer is not None:
-            self._restart_clock()
+            self._restart_election_timer()
 
         def vote_is_durable() -> None:
             if self.term == term:
@@ -215,22 +220,22 @@ class Raft:
         self.around.save(vote_is_durable)
 
     def _in_lease(self) -> bool:
-        """Whether a leader was heard of within an election time-out (CheckQuorum's lease)."""
+        """Return whether a leader was heard within an election timeout (CheckQuorum's lease)."""
         if self.role is Role.LEADER:
             return True
         if not self.leader:
             return False
-        since = self._unfed_since
+        since = self._no_heartbeats_since
         return since is None or self.around.clock.now - since < self.timing.election
 
     def on_vote_reply(self, sender: int, term: int, granted: bool, pre: bool) -> None:
         """Count a (pre-)vote."""
-        future = pre and granted and term == self.term + 1
-        if term > self.term and not future:
+        pre_vote_granted = pre and granted and term == self.term + 1
+        if term > self.term and not pre_vote_granted:
             self.become_follower(term, 0)
             return
-        wanted = Role.PRE_CANDIDATE if pre else Role.CANDIDATE
-        if self.role is wanted and (future or term == self.term):
+        expected_role = Role.PRE_CANDIDATE if pre else Role.CANDIDATE
+        if self.role is expected_role and (pre_vote_granted or term == self.term):
             self._votes.setdefault(sender, granted)
             self._count_votes()
 
@@ -250,15 +255,15 @@ class Raft:
     def _become_leader(self) -> None:
         self.role = Role.LEADER
         self.leader = self.id
-        self._stop_clock()
-        self._unfed_since = None
+        self._stop_election_timer()
+        self._no_heartbeats_since = None
         self.leadership = Leadership(self)
         self.around.elected()
         self.leadership.append(Kind.NOOP, None, 0)
         self.around.changed()
 
     def become_follower(self, term: int, leader: int) -> None:
-        """Follow `leader` (0: nobody yet) in `term`."""
+        """Follow `leader` in `term`.  `leader` is 0 if none is known yet."""
         if term > self.term:
             self.term = term
             self.vote = 0
@@ -267,7 +272,7 @@ class Raft:
             self.leadership = None
         self.role = Role.FOLLOWER
         self.leader = leader
-        self._stop_clock()
+        self._stop_election_timer()
         self.around.changed()
 
     # The log, as a follower
@@ -281,7 +286,7 @@ class Raft:
         entries: list[Entry],
         commit: int,
     ) -> None:
-        """Take a leader's entries."""
+        """Handle MsgApp: append the entries after index `previous`, or reject them with a hint."""
         if not self._follow(sender, term):
             return
         log = self.log
@@ -297,7 +302,7 @@ class Raft:
             self._acknowledge(sender, last)
 
     def on_snapshot(self, sender: int, term: int, index: int, index_term: int, base: State) -> None:
-        """Take a leader's snapshot in place of entries it no longer has."""
+        """Handle MsgSnap: install the leader's snapshot, unless it is already committed here."""
         if not self._follow(sender, term):
             return
         if index > self.commit:
@@ -308,14 +313,14 @@ class Raft:
         self._acknowledge(sender, self.commit)
 
     def on_commit(self, sender: int, term: int, commit: int) -> None:
-        """Learn how far the log is committed (a heartbeat's other content)."""
+        """Handle the commit index that a heartbeat would carry."""
         if self._follow(sender, term):
             self.advance(commit)
 
     def _follow(self, leader: int, term: int) -> bool:
-        """Follow the sender of an append; False if its term is past."""
+        """Follow the sender of a leader's message.  Return False if its term is stale."""
         if term < self.term:
-            # CheckQuorum: a deposed leader must hear of it, or it would block us for ever.
+            # CheckQuorum: send the stale leader our term, or this member could never rejoin.
             self.around.send(leader, Raft.on_append_reply, self.term, False, 0)
             return False
         if term > self.term or self.role is not Role.FOLLOWER or self.leader != leader:
@@ -323,6 +328,7 @@ class Raft:
         return True
 
     def _acknowledge(self, leader: int, index: int) -> None:
+        """Save the log, then acknowledge the entries up to `index` to the leader."""
         term = self.term
 
         def entries_are_durable() -> None:
@@ -352,19 +358,19 @@ class Raft:
     # Addressed to a leader
 
     def on_append_reply(self, sender: int, term: int, accepted: bool, index: int) -> None:
-        """A follower has, or has not, what an append brought."""
+        """Handle MsgAppResp: step down on a higher term, or update the follower's progress."""
         if term > self.term:
             self.become_follower(term, 0)
         elif self.leadership is not None and term == self.term:
             self.leadership.on_append_reply(sender, accepted, index)
 
     def on_time_out_now(self, _sender: int, term: int) -> None:
-        """The leader hands over: campaign at once."""
+        """Handle MsgTimeoutNow: campaign at once, because leadership is being transferred."""
         if term == self.term:
             self.campaign(transfer=True)
 
     def propose(self, kind: Kind, data: Any, request: int) -> bool:
-        """Propose here or at the leader; False when no leader is known."""
+        """Propose an entry, or forward it to the leader.  Return False if no leader is known."""
         if self.leadership is not None:
             self.leadership.propose(kind, data, request)
             return True
@@ -374,27 +380,29 @@ class Raft:
         return False
 
     def on_proposal(self, _sender: int, kind: Kind, data: Any, request: int) -> None:
-        """A proposal forwarded by a follower; dropped when there is nobody to forward it to."""
+        """Handle a proposal that a follower forwarded.  Drop it if no leader is known."""
         self.propose(kind, data, request)
 
-    def read_index(self, request: int, then: Callable[[int, int], None]) -> None:
-        """Have `then(request, index)` called with an index that makes a read linearizable."""
+    def read_index(self, request: int, callback: Callable[[int, int], None]) -> None:
+        """Request a read index for a linearizable read, and call `callback(request, index)`."""
         if self.leadership is not None:
-            self.leadership.read_index(lambda index: then(request, index))
+            self.leadership.read_index(lambda index: callback(request, index))
         elif self.leader:
-            self.around.send(self.leader, Raft.on_read_index, request, then)
+            self.around.send(self.leader, Raft.on_read_index, request, callback)
 
-    def on_read_index(self, sender: int, request: int, then: Callable[[int, int], None]) -> None:
-        """A follower asks for a read index."""
+    def on_read_index(
+        self, sender: int, request: int, callback: Callable[[int, int], None]
+    ) -> None:
+        """Handle a follower's MsgReadIndex.  Only a leader replies."""
 
         def answer(index: int) -> None:
-            self.around.send(sender, Raft.on_read_reply, request, index, then)
+            self.around.send(sender, Raft.on_read_reply, request, index, callback)
 
         if self.leadership is not None:
             self.leadership.read_index(answer)
 
     def on_read_reply(
-        self, _sender: int, request: int, index: int, then: Callable[[int, int], None]
+        self, _sender: int, request: int, index: int, callback: Callable[[int, int], None]
     ) -> None:
-        """The leader's answer to `read_index`."""
-        then(request, index)
+        """Handle the leader's reply to `read_index`."""
+        callback(request, index)

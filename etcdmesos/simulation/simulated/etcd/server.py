@@ -1,7 +1,7 @@
-"""etcd's answers to clients: what each call asks of raft, and what it refuses before asking.
+"""etcd's client API: the checks on each request, and the raft operations that serve it.
 
-A member answers nobody until it has published itself through raft; whoever asked before then is
-answered when it has, if he still waits.  Changes of the member list are in `reconfiguration`.
+A member serves no client until it has published itself through raft.  Earlier requests are served
+then, if their clients still wait.  Membership changes are in `members.Reconfiguration`.
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ if TYPE_CHECKING:
 __all__ = ["REQUEST_SECONDS", "Request", "Server"]
 
 REQUEST_SECONDS = 7.0
-"""etcd's own time-out of a request: 5 s and two election time-outs."""
+"""etcd's own request timeout: 5 s plus two election timeouts."""
 _STATUS_SECONDS = 1.5
 """A probe waits this long for Status, and then reads the pages that need no database."""
 _SNAPSHOT_BYTES_PER_SECOND = 200e6
-_TOLD_TO_ALL = ("told_health", "told_list", "healthy")
-_TOLD_TO_PEERS = ("told_health", "told_list")
-"""What is asked at the peer URL, at least in part."""
-_GUARDED_LATELY = ("status", "progress", "list_members")
+_HTTP_PAGE_CALLS = ("told_health", "told_list", "healthy")
+_PEER_URL_CALLS = ("told_health", "told_list")
+"""The calls that use the peer URL, at least in part."""
+_OPEN_CALLS_IN_OLD_VERSIONS = ("status", "progress", "list_members")
 
 
 class Request(NamedTuple):
-    """What a client sends: the name of a call and its arguments."""
+    """A client's request: the name of a call and its arguments."""
 
     call: str
     arguments: tuple[Any, ...] = ()
     user: bool = False
-    """Whether it is a user who asks, with the role root."""
+    """Whether the client is logged in as a user with the root role."""
     certificate: bool = True
-    """Whether who asks has one that members accept of a peer."""
+    """Whether the client has a certificate that the peer URL accepts."""
 
 
-class _Blocked(NamedTuple):
+class _BlockedProposal(NamedTuple):
     """A proposal that waits for a leader."""
 
     kind: Kind
@@ -58,10 +58,10 @@ class _Blocked(NamedTuple):
 
 
 class _PeerPort:
-    """Peers are linked without messages of their own here (`links`), so nobody calls this."""
+    """A listener that only occupies the peer port.  Raft messages travel over `Links`."""
 
     def receive(self, request: Any, exchange: Exchange) -> None:
-        """Say nothing."""
+        """Ignore the request."""
 
 
 class Server:
@@ -70,21 +70,21 @@ class Server:
     def __init__(self, process: EtcdProcess) -> None:
         self._process = process
         self._reconfiguration = Reconfiguration(process, self)
-        self._open: dict[Exchange, None] = {}
-        self._early: list[tuple[Request, Exchange]] = []
-        self._blocked: list[_Blocked] = []
+        self._open_exchanges: dict[Exchange, None] = {}
+        self._requests_before_ready: list[tuple[Request, Exchange]] = []
+        self._blocked: list[_BlockedProposal] = []
         self._waiters: dict[int, Callable[[Any], None]] = {}
-        self._reads: dict[int, Callable[[Any], None]] = {}
-        self._behind: list[tuple[int, Callable[[Any], None]]] = []
+        self._reads_awaiting_index: dict[int, Callable[[Any], None]] = {}
+        self._reads_awaiting_apply: list[tuple[int, Callable[[Any], None]]] = []
         self._leader = 0
         self._committing = False
         """The database waits for a slow disk, which blocks Status."""
         self._peer_port = _PeerPort()
-        self._calls: dict[str, Callable[..., None]] = {
+        self._handlers: dict[str, Callable[..., None]] = {
             "status": self._status,
             "put": self._put,
             "get": self._get,
-            "progress": self._progress,
+            "progress": self._revoke_unknown_lease,
             "list_members": self._list_members,
             "add_member": self._reconfiguration.add,
             "promote": self._reconfiguration.promote,
@@ -95,129 +95,133 @@ class Server:
             "alarms": self._alarms,
             "arm": self._arm,
             "disarm": self._disarm,
-            "switch_users": self._switch_users,
-            "told_health": self._told_health,
-            "told_list": self._told_list,
-            "healthy": self._healthy,
+            "switch_users": self._set_auth_enabled,
+            "told_health": self._status_without_login,
+            "told_list": self._list_members_without_login,
+            "healthy": self._health_page,
         }
 
     def at(self, url: str) -> Listener:
-        """What listens at one of the process's URLs."""
+        """Return the listener for the process's client URL or peer URL."""
         return self if url == self._process.options.client_url else self._peer_port
 
-    # Requests come and go
+    # Requests and responses
 
     def receive(self, request: Request, exchange: Exchange) -> None:
-        """A client's request has arrived at the socket."""
-        self._open[exchange] = None
-        self._process.do(self._take, (request, exchange))
+        """Receive a client's request, and handle it as soon as the process runs."""
+        self._open_exchanges[exchange] = None
+        self._process.do(self._accept, (request, exchange))
 
-    def _take(self, request: Request, exchange: Exchange) -> None:
+    def _accept(self, request: Request, exchange: Exchange) -> None:
         # A client that hung up while the process was paused may be served nevertheless.
         if not exchange.open and self._process.random.random() < 0.5:
-            self._open.pop(exchange, None)
+            self._open_exchanges.pop(exchange, None)
         elif not self._process.ready:
-            self._early.append((request, exchange))
+            self._requests_before_ready.append((request, exchange))
         else:
-            self._begin(request, exchange)
+            self._dispatch(request, exchange)
 
     def serve(self) -> None:
-        """Answer those that have waited for this member to be ready."""
-        early, self._early = self._early, []
+        """Serve the requests that arrived before this member was ready."""
+        early, self._requests_before_ready = self._requests_before_ready, []
         for request, exchange in early:
             if exchange.open:
-                self._begin(request, exchange)
+                self._dispatch(request, exchange)
 
-    def _begin(self, request: Request, exchange: Exchange) -> None:
+    def _dispatch(self, request: Request, exchange: Exchange) -> None:
+        """Check that this member may serve `request`, start its timeout, and call its handler."""
         state = self._process.raft.state
-        if self._process.member_id in state.learners and not self._for_learners(request):
+        if self._process.member_id in state.learners and not self._learner_serves(request):
             self.answer(exchange, members.NOT_FOR_LEARNERS)
             return
-        if state.users and not request.user and not self._is_for_all(request):
-            self._refuse(request, exchange)
+        if state.users and not request.user and not self._allowed_without_login(request):
+            self._deny_access(request, exchange)
             return
         if exchange.deadline - self._process.clock.now > REQUEST_SECONDS:
             self._process.after(REQUEST_SECONDS, self.answer, exchange, members.TIMED_OUT)
-        self._calls[request.call](exchange, *request.arguments)
+        self._handlers[request.call](exchange, *request.arguments)
 
-    def _for_learners(self, request: Request) -> bool:
+    def _learner_serves(self, request: Request) -> bool:
+        """Return whether a learner serves `request`.  A get must be serializable."""
         if request.call == "snapshot":
             return self._process.world.version_of(self._process).learner_gives_snapshots
-        told = request.call in ("status", "told_health")
-        return told or (request.call == "get" and request.arguments[1])
+        is_status = request.call in ("status", "told_health")
+        return is_status or (request.call == "get" and request.arguments[1])
 
-    def _is_for_all(self, request: Request) -> bool:
-        """Whether it is answered although nobody in particular asks, and users are on."""
-        if request.call in _TOLD_TO_ALL:
-            closed = self._process.options.peers_have_certificates and not request.certificate
-            told = not (closed and request.call in _TOLD_TO_PEERS)
-            return told and self._process.world.tells_everybody
-        guarded = self._process.world.version_of(self._process).guards_its_status
-        return request.call in _GUARDED_LATELY and not guarded
+    def _allowed_without_login(self, request: Request) -> bool:
+        """Return whether `request` is served without a login while auth is enabled."""
+        if request.call in _HTTP_PAGE_CALLS:
+            peer_url_closed = (
+                self._process.options.peers_have_certificates and not request.certificate
+            )
+            reachable = not (peer_url_closed and request.call in _PEER_URL_CALLS)
+            return reachable and self._process.world.tells_everybody
+        needs_login = self._process.world.version_of(self._process).guards_its_status
+        return request.call in _OPEN_CALLS_IN_OLD_VERSIONS and not needs_login
 
-    def _refuse(self, request: Request, exchange: Exchange) -> None:
+    def _deny_access(self, request: Request, exchange: Exchange) -> None:
         if request.call == "get" and not request.arguments[1]:
-            # Who reads is looked at once a quorum has agreed on what is read.
+            # A linearizable read checks the user only after it has its read index.
             self.read(exchange, lambda: members.NO_USER)
         else:
             self.answer(exchange, members.NO_USER)
 
     def answer(self, exchange: Exchange, answer: Any) -> None:
         """Answer a client, once."""
-        if exchange in self._open:
-            del self._open[exchange]
+        if exchange in self._open_exchanges:
+            del self._open_exchanges[exchange]
             exchange.reply(answer)
 
     def close(self) -> None:
-        """The process is gone: its connections are cut."""
+        """Close the ports and reset all open connections, because the process has exited."""
         network, options = self._process.world.network, self._process.options
         for url in (options.peer_url, options.client_url):
             network.unlisten(*address_of(url), self.at(url))
-        for exchange in self._open:
+        for exchange in self._open_exchanges:
             exchange.reset()
-        self._open.clear()
+        self._open_exchanges.clear()
 
     # Proposals and reads
 
     def propose(self, kind: Kind, data: Any, *, request: int, deadline: float) -> None:
         """Propose now, or once there is a leader, if that is before the deadline."""
         if not self._process.raft.propose(kind, data, request):
-            self._blocked.append(_Blocked(kind, data, request, deadline))
+            self._blocked.append(_BlockedProposal(kind, data, request, deadline))
 
     def propose_for(
         self,
         exchange: Exchange,
         kind: Kind,
         data: Any,
-        then: Callable[[Any], Any] = lambda result: result,
+        to_response: Callable[[Any], Any] = lambda result: result,
     ) -> None:
-        """Propose, and answer with what `then` makes of the result once it is applied here."""
+        """Propose an entry, and answer with `to_response(result)` once it is applied here."""
         deadline = min(exchange.deadline, self._process.clock.now + REQUEST_SECONDS)
         self.propose_and(
-            kind, data, lambda result: self.answer(exchange, then(result)), deadline=deadline
+            kind, data, lambda result: self.answer(exchange, to_response(result)), deadline=deadline
         )
 
     def propose_and(
         self,
         kind: Kind,
         data: Any,
-        then: Callable[[Any], None],
+        callback: Callable[[Any], None],
         *,
         deadline: float | None = None,
     ) -> None:
-        """Propose, and call `then(result)` once it is applied here."""
+        """Propose an entry, and call `callback(result)` once it is applied here."""
         request = self._process.world.next_request()
-        self._waiters[request] = then
+        self._waiters[request] = callback
         if deadline is None:
             deadline = self._process.clock.now + REQUEST_SECONDS
         self.propose(kind, data, request=request, deadline=deadline)
 
-    def promote_for_peer(self, one: int, then: Callable[[Any], None]) -> None:
-        """A promotion that a follower forwards to this leader."""
-        self._reconfiguration.promote_for_peer(one, then)
+    def promote_for_peer(self, learner_id: int, callback: Callable[[Any], None]) -> None:
+        """Handle a promotion that a follower has forwarded."""
+        self._reconfiguration.promote_for_peer(learner_id, callback)
 
     def applied(self, entry: Entry, result: Any) -> None:
-        """An entry was applied: answer whoever waits for it."""
+        """Answer the proposal and the reads that were waiting for `entry` to be applied."""
         disk = self._process.host.disk
         if entry.kind is Kind.PUT and disk.delay >= _STATUS_SECONDS and not self._committing:
             self._committing = True
@@ -226,52 +230,58 @@ class Server:
             waiter = self._waiters.pop(entry.request, None)
             if waiter is not None:
                 waiter(result)
-        if self._behind:
+        if self._reads_awaiting_apply:
             applied = self._process.raft.state.applied
-            behind, self._behind = self._behind, []
-            for index, then in behind:
+            waiting_reads, self._reads_awaiting_apply = self._reads_awaiting_apply, []
+            for index, callback in waiting_reads:
                 if index <= applied:
-                    then(None)
+                    callback(None)
                 else:
-                    self._behind.append((index, then))
+                    self._reads_awaiting_apply.append((index, callback))
 
-    def read(self, exchange: Exchange, then: Callable[[], Any]) -> None:
-        """Answer with `then()` once this member has applied all that was committed by now."""
+    def read(self, exchange: Exchange, get_response: Callable[[], Any]) -> None:
+        """Answer with `get_response()` once this member has applied the current read index."""
         request = self._process.world.next_request()
 
         def ready(refusal: Any) -> None:
-            self.answer(exchange, refusal if refusal is not None else then())
+            self.answer(exchange, refusal if refusal is not None else get_response())
 
-        self._reads[request] = ready
-        self._process.raft.read_index(request, self._read_index)
+        self._reads_awaiting_index[request] = ready
+        self._process.raft.read_index(request, self._on_read_index)
 
-    def _read_index(self, request: int, index: int) -> None:
-        then = self._reads.pop(request, None)
-        if then is None:
+    def _on_read_index(self, request: int, index: int) -> None:
+        """Finish a read now, or once `index` has been applied."""
+        finish_read = self._reads_awaiting_index.pop(request, None)
+        if finish_read is None:
             return
         if index <= self._process.raft.state.applied:
-            then(None)
+            finish_read(None)
         else:
-            self._behind.append((index, then))
+            self._reads_awaiting_apply.append((index, finish_read))
 
     def leader_changed(self) -> None:
-        """Raft may know another leader."""
+        """Check whether raft has a new leader, and if so deal with the waiting requests."""
         leader = self._process.raft.leader
         if leader == self._leader:
             return
         self._leader = leader
         if leader:
             # Later, not from inside raft's own change of state.
-            self._process.after(0.0, self._with_new_leader)
+            self._process.after(0.0, self._fail_reads_and_retry_proposals)
 
-    def _with_new_leader(self) -> None:
-        reads, self._reads = self._reads, {}
-        for then in reads.values():
-            then(members.LEADER_CHANGED)
+    def _fail_reads_and_retry_proposals(self) -> None:
+        reads, self._reads_awaiting_index = self._reads_awaiting_index, {}
+        for finish_read in reads.values():
+            finish_read(members.LEADER_CHANGED)
         blocked, self._blocked = self._blocked, []
-        for one in blocked:
-            if one.deadline > self._process.clock.now:
-                self.propose(one.kind, one.data, request=one.request, deadline=one.deadline)
+        for proposal in blocked:
+            if proposal.deadline > self._process.clock.now:
+                self.propose(
+                    proposal.kind,
+                    proposal.data,
+                    request=proposal.request,
+                    deadline=proposal.deadline,
+                )
 
     # Calls
 
@@ -282,6 +292,7 @@ class Server:
             self.answer(exchange, self._health())
 
     def _late_status(self, exchange: Exchange) -> None:
+        """Answer a Status call that the database delayed, and report whether it still blocks."""
         health = self._health()
         if self._committing:
             health = evolve(health, alarms=(), errors=(), database_blocked=True)
@@ -292,7 +303,7 @@ class Server:
         """Return the process that listens here."""
         return self._process
 
-    def _told_health(self, exchange: Exchange) -> None:
+    def _status_without_login(self, exchange: Exchange) -> None:
         self.answer(exchange, evolve(self._health(), alarms=(), errors=()))
 
     def _health(self) -> MemberHealth:
@@ -315,8 +326,8 @@ class Server:
             errors=() if raft.leader else ("etcdserver: no leader",),
         )
 
-    def _healthy(self, exchange: Exchange) -> None:
-        """What /health answers."""
+    def _health_page(self, exchange: Exchange) -> None:
+        """Serve /health, which fails if an alarm is active and needs a quorum."""
         alarms = self._process.raft.state.alarms
         self.read(exchange, lambda: members.UNWELL if alarms else None)
 
@@ -335,10 +346,13 @@ class Server:
             self.read(exchange, lambda: self._revision_of(key))
 
     def _revision_of(self, key: str) -> int:
-        """Reads work under the CORRUPT alarm, too (seen on 3.4.23 and 3.5.30)."""
+        """Return the revision of `key`, or 0.
+
+        Reads also work under the CORRUPT alarm (seen on 3.4.23 and 3.5.30).
+        """
         return self._process.raft.state.keys.get(key, 0)
 
-    def _progress(self, exchange: Exchange) -> None:
+    def _revoke_unknown_lease(self, exchange: Exchange) -> None:
         self.propose_for(exchange, Kind.REVOKE, None)
 
     def _list_members(self, exchange: Exchange, linearizable: bool) -> None:
@@ -346,14 +360,14 @@ class Server:
             linearizable
             and self._process.world.version_of(self._process).lists_members_linearizably
         ):
-            self.read(exchange, self._listed)
+            self.read(exchange, self._cluster_id_and_members)
         else:
-            self.answer(exchange, self._listed())
+            self.answer(exchange, self._cluster_id_and_members())
 
-    def _told_list(self, exchange: Exchange) -> None:
-        self.answer(exchange, self._listed())
+    def _list_members_without_login(self, exchange: Exchange) -> None:
+        self.answer(exchange, self._cluster_id_and_members())
 
-    def _listed(self) -> Any:
+    def _cluster_id_and_members(self) -> Any:
         return self._process.cluster_id, self._process.raft.state.list()
 
     def _snapshot(self, exchange: Exchange) -> None:
@@ -368,33 +382,36 @@ class Server:
         if revision > state.revision:
             self.answer(exchange, members.FUTURE_REVISION)
             return
-        found = DataHash(revision=revision, compact_revision=0, value=state.hash_at(revision))
-        self.answer(exchange, (hexadecimal(self._process.cluster_id), found))
+        data_hash = DataHash(revision=revision, compact_revision=0, value=state.hash_at(revision))
+        self.answer(exchange, (hexadecimal(self._process.cluster_id), data_hash))
 
-    def _move_leader(self, exchange: Exchange, to: int) -> None:
+    def _move_leader(self, exchange: Exchange, transferee: int) -> None:
         process, raft = self._process, self._process.raft
         if raft.leadership is None:
             self.answer(exchange, members.NOT_LEADER)
-        elif to not in raft.state.voters:
+        elif transferee not in raft.state.voters:
             self.answer(exchange, members.BAD_TRANSFEREE)
-        elif to == process.member_id:
+        elif transferee == process.member_id:
             self.answer(exchange, None)
         else:
-            raft.leadership.hand_over(to)
-            self._wait_for_leader(exchange, to, process.clock.now + REQUEST_SECONDS)
+            raft.leadership.hand_over(transferee)
+            self._wait_for_leader(exchange, transferee, process.clock.now + REQUEST_SECONDS)
 
-    def _wait_for_leader(self, exchange: Exchange, to: int, until: float) -> Timer | None:
+    def _wait_for_leader(
+        self, exchange: Exchange, transferee: int, deadline: float
+    ) -> Timer | None:
+        """Answer MoveLeader once `transferee` leads, or with a timeout at `deadline`."""
         process = self._process
-        if process.raft.leader == to:
+        if process.raft.leader == transferee:
             self.answer(exchange, None)
             return None
-        if process.clock.now >= until:
+        if process.clock.now >= deadline:
             self.answer(exchange, members.TIMED_OUT_IN_TRANSFER)
             return None
         interval = process.options.timing.heartbeat
-        return process.after(interval, self._wait_for_leader, exchange, to, until)
+        return process.after(interval, self._wait_for_leader, exchange, transferee, deadline)
 
-    def _switch_users(self, exchange: Exchange, on: bool) -> None:
+    def _set_auth_enabled(self, exchange: Exchange, on: bool) -> None:
         self.propose_for(exchange, Kind.USERS, on)
 
     def _alarms(self, exchange: Exchange) -> None:

@@ -19,24 +19,24 @@ __all__ = ["CORRUPT", "NOSPACE", "Flip", "State"]
 NOSPACE = "NOSPACE"
 CORRUPT = "CORRUPT"
 
-_EMPTY_BYTES = 20480
+_EMPTY_DB_BYTES = 20480
 """A new database's size, seen on 3.4.23 and 3.5.30."""
-_KEY_BYTES = 100
+_KEY_OVERHEAD_BYTES = 100
 
 
 class Flip(NamedTuple):
-    """A value that has changed on a disk, without an error."""
+    """A silent corruption of one key in a member's backend."""
 
     key: str
     cluster_id: int
     member_id: int
-    """On whose disk it happened."""
+    """The member on whose disk the corruption happened."""
     lost: bool = False
     """The whole write is missing, so later writes get lower revisions than on other members."""
 
 
 class State:
-    """What one member has applied."""
+    """One member's state machine: the result of the entries that it has applied."""
 
     __slots__ = (
         "alarms",
@@ -63,22 +63,22 @@ class State:
         """The backend's consistent index: entries up to here don't change keys again."""
         self.revision = 1
         self.compacted = 0
-        """No earlier revision can be read or watched."""
+        """The compaction revision.  No earlier revision can be read or watched."""
         self.keys: dict[str, int] = {}
         self.flips: frozenset[Flip] = frozenset()
-        """The wrong values.  They are in every copy of the backend, and never in the log."""
-        self.db_size = _EMPTY_BYTES
+        """The corrupt values.  They are in every copy of the backend, and never in the log."""
+        self.db_size = _EMPTY_DB_BYTES
         self.alarms: dict[tuple[int, str], None] = {}
         self.members: dict[int, Member] = {}
         self.removed: dict[int, None] = {}
         self.voters: tuple[int, ...] = ()
         self.learners: tuple[int, ...] = ()
         self.users = False
-        """Whether it answers its users alone."""
+        """Whether authentication is enabled."""
         self.users_revision = 1
 
     def copy(self) -> State:
-        """An independent copy."""
+        """Return an independent copy."""
         copy = State.__new__(State)
         for name in State.__slots__:
             value = getattr(self, name)
@@ -86,50 +86,54 @@ class State:
         return copy
 
     def list(self) -> tuple[Member, ...]:
-        """The members in the order of ids."""
-        return tuple(self.members[one] for one in sorted(self.members))
+        """Return the members, sorted by ID."""
+        return tuple(self.members[member_id] for member_id in sorted(self.members))
 
     def has_alarm(self, alarm: str) -> bool:
-        """Whether any member has raised it."""
+        """Return whether `alarm` is active for any member."""
         return any(raised == alarm for _, raised in self.alarms)
 
     def hash_at(self, revision: int) -> int:
-        """HashKV: the hash of the keys and values up to `revision`."""
-        keys = {key: written for key, written in self.keys.items() if written <= revision}
-        wrong = sorted(flip for flip in self.flips if flip.key in keys)
-        return zlib.crc32(repr((sorted(keys.items()), wrong)).encode())
+        """Return the hash of the keys and values up to `revision`, like HashKV."""
+        keys = {
+            key: mod_revision for key, mod_revision in self.keys.items() if mod_revision <= revision
+        }
+        flips = sorted(flip for flip in self.flips if flip.key in keys)
+        return zlib.crc32(repr((sorted(keys.items()), flips)).encode())
 
     def written_after(self, revision: int) -> dict[int, str]:
-        """By revision, the keys that were written after that one, oldest first."""
-        newer = itertools.takewhile(lambda one: one[1] > revision, reversed(self.keys.items()))
-        return dict(sorted((written, key) for key, written in newer))
+        """Return the keys written after `revision`, by their revision, oldest first."""
+        newer = itertools.takewhile(lambda item: item[1] > revision, reversed(self.keys.items()))
+        return dict(sorted((mod_revision, key) for key, mod_revision in newer))
 
     def moved_to(self, revision: int, written: dict[int, str]) -> State:
-        """A copy at an earlier revision, or at a later one with the keys `written` since."""
+        """Return a copy rewound to `revision`, or advanced to it with the keys in `written`."""
         moved = self.copy()
-        moved.keys = {key: at for key, at in self.keys.items() if at <= revision}
-        moved.keys |= {key: at for at, key in written.items()}
+        moved.keys = {
+            key: mod_revision for key, mod_revision in self.keys.items() if mod_revision <= revision
+        }
+        moved.keys |= {key: mod_revision for mod_revision, key in written.items()}
         moved.flips = frozenset(flip for flip in self.flips if flip.key in moved.keys)
         moved.revision = revision
         return moved
 
     def suffer(self, flip: Flip) -> None:
-        """Take in that damage.  Only the last write can be lost."""
+        """Record a corruption.  A lost write, which must be the last one, is undone."""
         self.flips |= {flip}
         if flip.lost and flip.key in self.keys:
             self.revision = self.keys.pop(flip.key) - 1
 
     @property
     def lacks_writes(self) -> bool:
-        """Whether its history is not that of its cluster."""
+        """Return whether a lost write has made this history differ from the cluster's."""
         return any(flip.lost for flip in self.flips)
 
     def damage(self, cluster_id: int) -> frozenset[Flip]:
-        """The wrong values, except those that all members of the cluster have from its seed."""
+        """Return the corruptions that happened in this cluster and not before its reseed."""
         return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
 
     def apply(self, index: int, entry: Entry) -> Any:
-        """Carry out the entry at `index`; what whoever proposed it is told."""
+        """Apply the entry at `index`, and return the result for the client that proposed it."""
         assert index == self.applied + 1, "entries are applied in order"
         self.applied = index
         self.applied_term = entry.term
@@ -158,16 +162,18 @@ class State:
         return result
 
     def set_members(self, members: dict[int, Member]) -> None:
-        """Begin with this list, as a bootstrap or a restore does."""
+        """Set the initial member list, as a bootstrap or a restore does."""
         self.members = dict(members)
         self._count()
 
     def put_ahead(self, index: int, key: str, size: int) -> None:
-        """What the backend holds of an entry that raft has not (yet) applied."""
+        """Apply a put that the backend already holds, although raft has not applied its entry."""
         self._put(index, key, size)
 
     def _put(self, index: int, key: str, size: int) -> int | Refusal:
+        """Write a key and return its revision, or the error that an active alarm causes."""
         if index <= self.kv_index:
+            # This is a replay: the backend already holds the entry.
             return self.keys.get(key, self.revision)
         self.kv_index = index
         if self.alarms:
@@ -176,23 +182,30 @@ class State:
             if self.has_alarm(NOSPACE):
                 return refusals.NO_SPACE
         if self.flips and any(flip.lost and flip.key == key for flip in self.flips):
+            # A lost write stays lost when the log is replayed.
             return self.revision
         self.revision += 1
         self.keys[key] = self.revision
-        self.db_size += _KEY_BYTES + size
+        self.db_size += _KEY_OVERHEAD_BYTES + size
         return self.revision
 
     def _alarm(self, action: str, member: int, alarm: str) -> tuple[tuple[int, str], ...]:
-        """Activate, deactivate or only list; the alarms that were concerned."""
+        """Activate, deactivate or list alarms.
+
+        "deactivate" returns the alarms that it removed, and takes 0 and "" as wildcards.  The other
+        actions return all active alarms.
+        """
         if action == "activate":
             self.alarms[member, alarm] = None
         elif action == "deactivate":
-            found = tuple(
-                one for one in self.alarms if member in (0, one[0]) and alarm in ("", one[1])
+            matching = tuple(
+                active
+                for active in self.alarms
+                if member in (0, active[0]) and alarm in ("", active[1])
             )
-            for one in found:
-                del self.alarms[one]
-            return found
+            for active in matching:
+                del self.alarms[active]
+            return matching
         return tuple(self.alarms)
 
     def _publish(self, member: int, name: str, client_urls: tuple[str, ...]) -> None:
@@ -201,6 +214,7 @@ class State:
             self.members[member] = self.members[member].published(name, client_urls)
 
     def _change_members(self, kind: Kind, data: Any) -> tuple[Member, ...] | Refusal:
+        """Apply an add, a removal or a promotion.  Return the new member list, or the error."""
         if kind is Kind.ADD:
             refusal = refusal_of_add(tuple(self.members.values()), self.removed, data)
             if refusal is not None:
@@ -223,5 +237,5 @@ class State:
 
     def _count(self) -> None:
         ids = sorted(self.members)
-        self.voters = tuple(one for one in ids if not self.members[one].learner)
-        self.learners = tuple(one for one in ids if self.members[one].learner)
+        self.voters = tuple(member_id for member_id in ids if not self.members[member_id].learner)
+        self.learners = tuple(member_id for member_id in ids if self.members[member_id].learner)

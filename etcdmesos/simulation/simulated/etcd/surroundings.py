@@ -1,6 +1,6 @@
-"""What raft and the process it runs in must know of each other.
+"""The interface between raft and the process that runs it, and the links between peers.
 
-Nothing here has any behaviour; it keeps `raft` free of processes, disks and links.
+`RaftRuntime` keeps the `raft` module independent of processes, disks and links.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ __all__ = ["Link", "Links", "Role", "Surroundings", "Timing", "reachable"]
 
 
 class Role(enum.Enum):
-    """What a member is in its term."""
+    """A member's raft role."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -35,74 +35,75 @@ class Role(enum.Enum):
 
 @frozen
 class Timing:
-    """Seconds, as `--heartbeat-interval` and `--election-timeout` set them."""
+    """The values of `--heartbeat-interval` and `--election-timeout`, in seconds."""
 
     heartbeat: float = 0.1
     election: float = 1.0
 
 
 class Surroundings(Protocol):
-    """What raft needs of the process it runs in."""
+    """The services that raft needs from the process that runs it."""
 
     clock: Clock
     random: Random
 
     def after(self, delay: float, function: Callable[..., object], *arguments: Any) -> Timer:
-        """Call later, unless the process ends; one that is paused calls when it goes on."""
+        """Call `function` after `delay`.  A pause postpones the call, and an exit drops it."""
         ...
 
     def send(self, to: int, method: Callable[..., None], *arguments: Any) -> None:
-        """Have the peer `to` call `method(its raft, own id, *arguments)`, unless that is lost."""
+        """Send a message that calls `method(peer's raft, sender ID, *arguments)` on arrival."""
         ...
 
-    def peer(self, one: int) -> Raft | None:
-        """The raft of a peer to which the link stands."""
+    def peer(self, peer_id: int) -> Raft | None:
+        """Return the raft node of a linked peer, or None."""
         ...
 
     def hears(self, peer: int) -> bool:
         """Return whether the peer's heartbeats, or its answers to them, arrive in time."""
         ...
 
-    def link_epoch(self, one: int) -> int:
-        """Goes up whenever the link to a peer is made anew: what was under way is lost."""
+    def link_epoch(self, peer_id: int) -> int:
+        """Return the epoch of the link to a peer, or 0 if it is down.
+
+        The epoch grows on each reconnect, which means that earlier messages may be lost.
+        """
         ...
 
-    def save(self, then: Callable[[], None]) -> None:
-        """Make log and hard state durable as they are now, then call."""
+    def save(self, callback: Callable[[], None]) -> None:
+        """Save the current log and hard state to disk, then call `callback`."""
         ...
 
     def applied(self, index: int, entry: Entry, result: Any) -> None:
-        """An entry was applied."""
+        """Handle an entry that raft has just applied."""
         ...
 
     def elected(self) -> None:
-        """This member has just become leader."""
+        """Handle this member's election as leader."""
         ...
 
     def changed(self) -> None:
-        """A role or a leader is another: somebody may be fed no more."""
+        """Handle a change of this member's role or leader, which may affect all timers."""
         ...
 
     def snapshot_installed(self) -> None:
-        """The leader's snapshot has replaced the state, including the member list."""
+        """Handle a leader's snapshot, which has replaced the state and the member list."""
         ...
 
     def panic(self, reason: str) -> None:
-        """End the process: what raft sees can't be."""
+        """Crash the process, because a raft invariant is violated."""
         ...
 
 
-# Links between peers: who can talk to whom now, and since when etcd's transport knows it.
-#
-# A link stands while both processes run unpaused, the network connects their hosts, they belong to
-# one cluster, neither has removed the other and at least one knows where to find the other
-# (rafthttp: each side dials the addresses it knows, and both talk over what was dialled).
+# A link between two peers is up while both run unpaused, the network connects their hosts, they
+# belong to one cluster, neither has removed the other, and at least one has the other's address.
+# In rafthttp each side dials the addresses that it knows, and both sides use the connection.
 
 
-_SILENCE = 5.0
-"""Seconds of silence after which rafthttp gives a connection up (ConnReadTimeout)."""
-_NOTICED = (0.001, 0.03)
-"""Seconds until it notices that the other process has died, between these."""
+_READ_TIMEOUT_SECONDS = 5.0
+"""The silence after which rafthttp closes a connection (ConnReadTimeout)."""
+_NOTICE_EXIT_SECONDS = (0.001, 0.03)
+"""The range of the time that rafthttp needs to notice that a peer's process has died."""
 
 
 @define(eq=False)
@@ -121,71 +122,75 @@ class Links:
         self._links: dict[int, Link] = {}
         self._active_since: dict[int, float] = {}
         self.addresses: dict[int, tuple[str, ...]] = {}
-        """Peer URLs of every other member it has heard of."""
+        """The peer URLs of every other known member, by ID."""
 
-    def link(self, one: int) -> Link | None:
-        """The link to a peer, while it stands."""
-        return self._links.get(one)
+    def link(self, peer_id: int) -> Link | None:
+        """Return the link to a peer, or None if it is down."""
+        return self._links.get(peer_id)
 
     def learn(self, members: Iterable[Member]) -> None:
-        """Take addresses from a member list."""
+        """Store the peer URLs of `members`, forget removed peers, and recompute the links."""
         process = self._process
         for member in members:
             if member.id != process.member_id:
                 self.addresses[member.id] = member.peer_urls
-        for one in process.removed_peers():
-            self.addresses.pop(one, None)
+        for peer_id in process.removed_peers():
+            self.addresses.pop(peer_id, None)
         process.world.relink()
 
     def knows(self, other: EtcdProcess) -> bool:
-        """Whether it can dial the other."""
+        """Return whether this process knows the peer URL of `other`, and so can dial it."""
         return other.options.peer_url in self.addresses.get(other.member_id, ())
 
     def update(self, reachable: dict[int, EtcdProcess], next_epoch: int) -> None:
-        """Make and drop links to match; the network's part of `EtcdWorld.relink`."""
+        """Add and drop links so that they match `reachable`.  New links get `next_epoch`."""
         now = self._process.clock.now
-        for one in tuple(self._links):
-            if reachable.get(one) is not self._links[one].process:
-                self._drop(one)
-        for one, process in reachable.items():
-            if one not in self._links:
-                self._links[one] = Link(process, next_epoch)
-                self._active_since.setdefault(one, now)
+        for peer_id in tuple(self._links):
+            if reachable.get(peer_id) is not self._links[peer_id].process:
+                self._drop(peer_id)
+        for peer_id, process in reachable.items():
+            if peer_id not in self._links:
+                self._links[peer_id] = Link(process, next_epoch)
+                self._active_since.setdefault(peer_id, now)
 
-    def _drop(self, one: int) -> None:
+    def _drop(self, peer_id: int) -> None:
+        """Drop the link to a peer.  The peer stays active until the transport notices."""
         process = self._process
-        other = self._links.pop(one).process
+        other = self._links.pop(peer_id).process
         hosts = process.host.name, other.host.name
         if not other.running and process.world.network.connected(*hosts):
-            # The kernel of the dead process's host tells at once, and rafthttp takes it in a little
-            # later: until then the dead one still counts (seen on 3.4.23 and 3.5.30).
-            seconds = process.random.uniform(*_NOTICED)
+            # The dead process's kernel resets the connection at once, but rafthttp notices a little
+            # later.  Until then the peer counts as active (seen on 3.4.23 and 3.5.30).
+            seconds = process.random.uniform(*_NOTICE_EXIT_SECONDS)
         else:
-            seconds = _SILENCE
-        process.clock.call_after(seconds, self._give_up, one)
+            seconds = _READ_TIMEOUT_SECONDS
+        process.clock.call_after(seconds, self._mark_inactive_if_unlinked, peer_id)
 
-    def _give_up(self, one: int) -> None:
-        if one not in self._links:
-            self._active_since.pop(one, None)
+    def _mark_inactive_if_unlinked(self, peer_id: int) -> None:
+        if peer_id not in self._links:
+            self._active_since.pop(peer_id, None)
 
-    def active(self, one: int) -> bool:
-        """Whether the transport still takes the peer for connected."""
-        return one in self._active_since
+    def active(self, peer_id: int) -> bool:
+        """Return whether the transport still considers the peer connected."""
+        return peer_id in self._active_since
 
     def connected_voters(self, voters: Sequence[int]) -> int:
-        """How many voters, itself included, have been connected for long enough to count."""
-        since = self._process.clock.now - HEALTHY_SECONDS
-        own = self._process.member_id
-        return sum(one == own or self._active_since.get(one, since) < since for one in voters)
+        """Count the voters that have been connected for HEALTHY_SECONDS, including this one."""
+        cutoff = self._process.clock.now - HEALTHY_SECONDS
+        own_id = self._process.member_id
+        return sum(
+            peer_id == own_id or self._active_since.get(peer_id, cutoff) < cutoff
+            for peer_id in voters
+        )
 
     def longest_connected(self, candidates: Iterable[int]) -> int:
-        """Of the candidates linked now, the one connected for longest; 0 if none is."""
-        linked = [one for one in candidates if one in self._links]
-        return min(linked, key=lambda one: (self._active_since[one], one), default=0)
+        """Return the linked candidate that has been connected longest, or 0 if none is linked."""
+        linked = [peer_id for peer_id in candidates if peer_id in self._links]
+        return min(linked, key=lambda peer_id: (self._active_since[peer_id], peer_id), default=0)
 
 
 def reachable(a: EtcdProcess, b: EtcdProcess) -> bool:
-    """Whether a connection between two running processes of one cluster can stand."""
+    """Return whether two running processes of one cluster can connect to each other."""
     return (
         not a.paused
         and not b.paused

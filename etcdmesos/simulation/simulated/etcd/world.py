@@ -1,7 +1,7 @@
-"""All simulated etcd processes of one world, what ties them together, and how clients ask them.
+"""All etcd processes of a simulation, the links between them, and a client for them.
 
-One object: start processes, look at them, watch elections and applied entries, and check that the
-world is one that could exist.  Nothing here decides like a controller.
+`EtcdWorld` starts processes, reports elections and applied entries, and checks that the simulated
+state is possible.  It makes none of the controller's decisions.
 """
 
 from __future__ import annotations
@@ -50,13 +50,13 @@ class EtcdWorld:
         self.slow_replays: dict[str, float] = {}
         """By host, the seconds that the next start on existing data needs to replay its log."""
         self.processes: list[EtcdProcess] = []
-        """Those that have not ended, in the order of their starts."""
+        """The processes that have not exited, in the order in which they started."""
         self.on_elected: Callable[[EtcdProcess], None] | None = None
         self.on_applied: Callable[[EtcdProcess, int, Entry], None] | None = None
         self.on_event: Callable[[EtcdProcess, str], None] | None = None
-        """Told of elections, ends and the like, for traces."""
+        """The callback that traces starts, elections, exits and similar events."""
         self.tells_everybody = True
-        """Whether members with users still tell all others how they are."""
+        """Whether the HTTP status pages respond without a login while auth is enabled."""
         self._requests = 0
         self._epochs = 0
         self._versions: dict[EtcdProcess, Version] = {}
@@ -69,7 +69,7 @@ class EtcdWorld:
         version: str,
         on_exit: Callable[[EtcdProcess], None] | None = None,
     ) -> EtcdProcess:
-        """Start an etcd of this version; `on_exit(process)` once it has ended, however it ends."""
+        """Start an etcd of `version`.  `on_exit(process)` is called when it exits or is killed."""
         if not host.up:
             raise ImpossibleWorld(f"a process started on {host.name}, which is down")
         for url in (options.peer_url, options.client_url):
@@ -84,31 +84,31 @@ class EtcdWorld:
         return process
 
     def out_of_space(self, host: Host) -> bool:
-        """Whether the host's disk has no free block, so that etcd cannot write its log."""
+        """Return whether the host's disk is full, so that etcd cannot write its log."""
         return host.name in self.full_disks
 
     def version_of(self, process: EtcdProcess) -> Version:
         return self._versions[process]
 
     def next_request(self) -> int:
-        """An id that no other request in this world has."""
+        """Return a request ID that is unique in this simulation."""
         self._requests += 1
         return self._requests
 
-    def tell(self, process: EtcdProcess, what: str) -> None:
-        """Let whoever watches know."""
+    def tell(self, process: EtcdProcess, event: str) -> None:
+        """Pass an event to `on_event`, if that is set."""
         if self.on_event is not None:
-            self.on_event(process, what)
+            self.on_event(process, event)
 
     def ended(self, process: EtcdProcess) -> None:
-        """A process has ended; for `EtcdProcess` alone."""
+        """Forget a process that has exited, and drop its links.  Only `EtcdProcess` calls this."""
         self.processes.remove(process)
         process.host.processes.remove(process)
         self.tell(process, f"ended with {process.status}: {process.log[-1]}")
         self.relink()
 
     def at_peer_url(self, url: str) -> EtcdProcess | None:
-        """The process that answers requests for its member list at a URL."""
+        """Return the process that serves its member list at the peer URL `url`, or None."""
         for process in self.processes:
             answers = process.serving_peers or process.replaying is not None
             if answers and process.options.peer_url == url:
@@ -116,35 +116,35 @@ class EtcdWorld:
         return None
 
     def relink(self) -> None:
-        """Something changed between processes: make and drop links, then look at every raft."""
+        """Recompute which processes are linked, then update every raft node's timers."""
         running = [process for process in self.processes if process.serving_peers]
-        found: list[dict[int, EtcdProcess]] = [{} for _ in running]
-        for number, a in enumerate(running):
-            for other in range(number + 1, len(running)):
-                b = running[other]
+        peers_by_process: list[dict[int, EtcdProcess]] = [{} for _ in running]
+        for a_index, a in enumerate(running):
+            for b_index in range(a_index + 1, len(running)):
+                b = running[b_index]
                 if a.cluster_id != b.cluster_id or a.member_id == b.member_id:
                     continue
                 if not reachable(a, b):
                     continue
-                if self._removal_is_told(a, b) or self._removal_is_told(b, a):
+                if self._reject_if_removed(a, b) or self._reject_if_removed(b, a):
                     continue
-                # Of two with one id, the one started last.
-                found[number][b.member_id] = b
-                found[other][a.member_id] = a
+                # If two processes have the same member ID, the later one gets the link.
+                peers_by_process[a_index][b.member_id] = b
+                peers_by_process[b_index][a.member_id] = a
         self._epochs += 1
-        for process, linked in zip(running, found, strict=True):
+        for process, linked in zip(running, peers_by_process, strict=True):
             process.links.update(linked, self._epochs)
         self.review()
 
-    def _removal_is_told(self, a: EtcdProcess, b: EtcdProcess) -> bool:
-        """Peers answer a removed member with "gone", and it ends."""
-        if b.member_id not in a.removed_peers():
+    def _reject_if_removed(self, process: EtcdProcess, peer: EtcdProcess) -> bool:
+        """Return whether `process` knows that `peer` was removed, and if so make `peer` exit."""
+        if peer.member_id not in process.removed_peers():
             return False
-        b.leave(0.01 + 0.1 * self.random.random())
+        peer.leave(0.01 + 0.1 * self.random.random())
         return True
 
     def review(self) -> None:
-        """A role or a leader changed: have every raft look at its clocks."""
+        """Update the timers of every running raft node, after a role or a link has changed."""
         for process in self.processes:
             if process.serving_peers and not process.paused:
                 process.raft.review()
@@ -175,16 +175,14 @@ class EtcdWorld:
                 )
 
 
-# A client of simulated etcd: typed calls from one party, each ending in a value or GatewayError.
-#
-# The outcomes are the real adapter's (`adapters.etcd.http.Outcome`), so that whoever stands on
-# this client can't tell it from the real one: REFUSED and UNREACHABLE changed nothing, UNKNOWN may
-# have, or may yet.  Nothing is retried here.
+# The client of simulated etcd.  Each call yields a value or a GatewayError, and is not retried.
+# The outcomes are those of the real adapter: after REFUSED and UNREACHABLE nothing has changed, and
+# after UNKNOWN the request may have been applied or may still be.
 
 
 T = TypeVar("T")
 Done = Callable[[T | GatewayError], None]
-"""Called once, with the call's value or with why there is none."""
+"""A callback that is called once, with the call's result or its error."""
 
 
 @frozen
@@ -197,74 +195,82 @@ class Alarm:
 
 @frozen
 class EtcdClient:
-    """Calls to members, from the party `source` on the network."""
+    """A client that calls members from the network endpoint `source`."""
 
     network: Network
     source: str
     timeout: float = 2.0
     user: bool = False
-    """Whether it asks as a user with the role root."""
+    """Whether the client logs in as a user with the root role."""
     certificate: bool = True
-    """Whether it has one that members accept of a peer, where they have some."""
+    """Whether the client has a certificate that the peer URLs accept."""
 
     def status(self, url: str, done: Done[MemberHealth]) -> None:
-        """What the member says of itself, without quorum; if it is refused, what it tells all."""
-        refused = self._refused(done, lambda _: self._call(url, Request("told_health"), done))
-        self._call(url, Request("status"), refused)
+        """Get the member's status, which needs no quorum.  Use its HTTP pages if denied."""
+        on_result = self._with_access_fallback(
+            done, lambda _: self._call(url, Request("told_health"), done)
+        )
+        self._call(url, Request("status"), on_result)
 
     def put(self, url: str, key: str, done: Done[int], size: int = 16) -> None:
-        """Write a key; the revision that etcd acknowledged."""
+        """Write a key, and pass the acknowledged revision to `done`."""
         self._call(url, Request("put", (key, size)), done)
 
     def get(self, url: str, key: str, done: Done[int], *, serializable: bool = False) -> None:
-        """The key's revision, 0 if there is none; `serializable`: as this member has it."""
+        """Read a key's revision, or 0 if it is missing.  A `serializable` read is local."""
         self._call(url, Request("get", (key, serializable)), done)
 
     def prove_progress(self, url: str, done: Done[None]) -> None:
         """Have a quorum commit the revocation of a lease that never existed."""
 
-        refused = self._refused(done, lambda _: self._call(url, Request("healthy"), done))
+        on_result = self._with_access_fallback(
+            done, lambda _: self._call(url, Request("healthy"), done)
+        )
 
-        def judged(answer: Any) -> None:
-            refused(None if answer in (LEASE_NOT_FOUND, CORRUPT_CLUSTER) else _failure(answer))
+        def on_response(answer: Any) -> None:
+            # Both errors come from applying the entry, so they prove that it was committed.
+            on_result(
+                None if answer in (LEASE_NOT_FOUND, CORRUPT_CLUSTER) else _gateway_error(answer)
+            )
 
-        self._exchange(url, Request("progress"), judged)
+        self._send(url, Request("progress"), on_response)
 
     def list_members(self, url: str, done: Done[MemberList], *, linearizable: bool = True) -> None:
-        """The member list, in the order of ids; etcd 3.4 always answers with what the member has
-        applied."""
+        """Get the member list, sorted by ID.  etcd 3.4 always returns its local list."""
 
-        def read(answer: tuple[int, tuple[Member, ...]]) -> MemberList:
+        def parse(answer: tuple[int, tuple[Member, ...]]) -> MemberList:
             cluster_id, members = answer
             return MemberList(
                 cluster_id=hexadecimal(cluster_id), members=tuple(map(listed_member, members))
             )
 
-        def told(refusal: GatewayError) -> None:
+        def list_without_login(refusal: GatewayError) -> None:
             self._call(
                 url,
                 Request("told_list"),
                 done,
-                lambda answer: evolve(read(answer), refusal=str(refusal)),
+                lambda answer: evolve(parse(answer), refusal=str(refusal)),
             )
 
-        refused = self._refused(done, told)
-        self._call(url, Request("list_members", (linearizable,)), refused, read)
+        on_result = self._with_access_fallback(done, list_without_login)
+        self._call(url, Request("list_members", (linearizable,)), on_result, parse)
 
     def switch_users(self, url: str, on: bool, done: Done[None]) -> None:
-        """`etcdctl auth enable`, or disable."""
+        """Enable or disable authentication, like `etcdctl auth`."""
         self._call(url, Request("switch_users", (on,)), done)
 
-    def _refused(self, done: Done[Any], instead: Callable[[GatewayError], None]) -> Done[Any]:
-        """`done`, unless it is refused because of who asks: then `instead`."""
+    def _with_access_fallback(
+        self, done: Done[Any], fallback: Callable[[GatewayError], None]
+    ) -> Done[Any]:
+        """Wrap `done` so that an access error goes to `fallback` instead."""
 
-        def answered(answer: Any) -> None:
+        def on_result(answer: Any) -> None:
             if isinstance(answer, GatewayError) and answer.lacks_access:
-                instead(answer)
+                fallback(answer)
             else:
                 done(answer)
 
-        return answered
+        return on_result
 
     def add_member(
         self,
@@ -282,66 +288,69 @@ class EtcdClient:
         self._call(url, Request("promote", (int(member_id, 16),)), done)
 
     def remove_member(self, url: str, member_id: str, done: Done[None]) -> None:
-        """Take the member off the list for ever."""
+        """Remove the member permanently."""
         self._call(url, Request("remove_member", (int(member_id, 16),)), done)
 
     def snapshot(self, url: str, done: Done[Snapshot]) -> None:
-        """A copy of the member's backend, with its hash, without quorum."""
+        """Download the member's backend with its hash.  This needs no quorum."""
         self._call(url, Request("snapshot"), done)
 
     def hash_at(self, url: str, revision: int, done: Done[tuple[str, DataHash]]) -> None:
-        """The member's cluster id and its hash up to `revision`; 0 is the newest one."""
+        """Get the member's cluster ID and its hash up to `revision` (0 for the newest)."""
         self._call(url, Request("hash", (revision,)), done)
 
     def move_leader(self, url: str, to: str, done: Done[None]) -> None:
-        """Hand leadership over; only the leader can."""
+        """Transfer leadership to the member `to`.  `url` must be the leader's."""
         self._call(url, Request("move_leader", (int(to, 16),)), done)
 
     def alarms(self, url: str, done: Done[tuple[Alarm, ...]]) -> None:
-        """The raised alarms: a raft proposal, so there is no answer without quorum."""
-        self._call(url, Request("alarms"), done, _alarms)
+        """List the active alarms.  This is a raft proposal, so it needs a quorum."""
+        self._call(url, Request("alarms"), done, _parse_alarms)
 
     def arm(self, url: str, alarm: Alarm, done: Done[tuple[Alarm, ...]]) -> None:
-        """Raise an alarm; all that are raised."""
-        self._call(url, Request("arm", (int(alarm.member_id, 16), alarm.name)), done, _alarms)
+        """Activate an alarm, and pass all active alarms to `done`."""
+        self._call(url, Request("arm", (int(alarm.member_id, 16), alarm.name)), done, _parse_alarms)
 
     def disarm(self, url: str, alarm: Alarm, done: Done[tuple[Alarm, ...]]) -> None:
-        """Take an alarm back; those that were."""
+        """Deactivate an alarm, and pass the deactivated alarms to `done`."""
         arguments = (int(alarm.member_id, 16), alarm.name)
-        self._call(url, Request("disarm", arguments), done, _alarms)
+        self._call(url, Request("disarm", arguments), done, _parse_alarms)
 
     def _call(
         self,
         url: str,
         request: Request,
         done: Done[Any],
-        read: Callable[[Any], Any] = lambda answer: answer,
+        parse: Callable[[Any], Any] = lambda answer: answer,
     ) -> None:
-        def judged(answer: Any) -> None:
+        """Send `request`, and pass the parsed response or a GatewayError to `done`."""
+
+        def on_response(answer: Any) -> None:
             failed = isinstance(answer, (Refusal, CallFailure))
-            done(_failure(answer, self.timeout) if failed else read(answer))
+            done(_gateway_error(answer, self.timeout) if failed else parse(answer))
 
-        self._exchange(url, request, judged)
+        self._send(url, request, on_response)
 
-    def _exchange(self, url: str, request: Request, judged: Callable[[Any], None]) -> None:
+    def _send(self, url: str, request: Request, on_response: Callable[[Any], None]) -> None:
         request = request._replace(user=self.user, certificate=self.certificate)
-        self.network.call(self.source, address_of(url), request, self.timeout, judged)
+        self.network.call(self.source, address_of(url), request, self.timeout, on_response)
 
 
-def _failure(answer: Refusal | CallFailure, timeout: float = 2.0) -> GatewayError:
-    if isinstance(answer, Refusal):
-        outcome = Outcome.REFUSED if answer.certain else Outcome.UNKNOWN
-        return GatewayError(outcome, answer.text, answer.code)
-    if answer is CallFailure.REFUSED:
-        return GatewayError(Outcome.UNREACHABLE, answer.value)
-    if answer is CallFailure.BROKEN:
-        return GatewayError(Outcome.UNKNOWN, answer.value)
-    outcome = Outcome.UNKNOWN if answer is CallFailure.NO_ANSWER else Outcome.UNREACHABLE
-    return GatewayError(outcome, f"{answer.value} within {timeout:g} s")
+def _gateway_error(failure: Refusal | CallFailure, timeout: float = 2.0) -> GatewayError:
+    """Convert an etcd error or a network failure to the real adapter's error."""
+    if isinstance(failure, Refusal):
+        outcome = Outcome.REFUSED if failure.certain else Outcome.UNKNOWN
+        return GatewayError(outcome, failure.text, failure.code)
+    if failure is CallFailure.REFUSED:
+        return GatewayError(Outcome.UNREACHABLE, failure.value)
+    if failure is CallFailure.BROKEN:
+        return GatewayError(Outcome.UNKNOWN, failure.value)
+    outcome = Outcome.UNKNOWN if failure is CallFailure.NO_ANSWER else Outcome.UNREACHABLE
+    return GatewayError(outcome, f"{failure.value} within {timeout:g} s")
 
 
 def listed_member(member: Member) -> ListedMember:
-    """Return the entry as the product sees it."""
+    """Convert a simulated member to the type that the real adapter returns."""
     return ListedMember(
         id=hexadecimal(member.id),
         name=member.name,
@@ -351,5 +360,5 @@ def listed_member(member: Member) -> ListedMember:
     )
 
 
-def _alarms(answer: tuple[tuple[int, str], ...]) -> tuple[Alarm, ...]:
+def _parse_alarms(answer: tuple[tuple[int, str], ...]) -> tuple[Alarm, ...]:
     return tuple(Alarm(hexadecimal(member), name) for member, name in answer)

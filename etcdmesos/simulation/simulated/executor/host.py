@@ -1,8 +1,7 @@
-"""The real executor's core in a simulated container: its process, its ports, its sandbox.
+"""The real executor's controller in a simulated container, with its ports and its sandbox.
 
-What runs here is `etcdmesos.executor.controller`; the ports do what the real ones in `adapters` do.
-That of `adapters.sandbox.reseed` is in `executor_reseed`.  No decision of the executor's is made
-here.
+`etcdmesos.executor.controller` makes all decisions.  The ports here behave like the real ones in
+`adapters`.  The port for reseeds is in `reseed`.
 """
 
 from __future__ import annotations
@@ -54,9 +53,9 @@ RECORD_FILE = "executor.json"
 ON_VOLUME = ("data", "aside", "reseed")
 """The folders of a sandbox that are on the persistent volume, if there is one."""
 PROBE_WITHIN = 2.0
-_PREPARATION = (0.01, 0.05)
-"""Seconds that `etcd --version` takes, between these."""
-_FORK = 0.002
+_PREPARE_SECONDS = (0.01, 0.05)
+"""The range of the time that `etcd --version` takes."""
+_FORK_SECONDS = 0.002
 _SIGKILL = 9
 _SIGTERM = 15
 
@@ -80,8 +79,8 @@ class _SandboxStore:
         self._path = path
 
     def load(self, done: Callable[[ExecutorRecord | StoreError | None], None], /) -> None:
-        kept = self._disk.read(self._path)
-        done(kept.record if isinstance(kept, _RecordOnDisk) else None)
+        stored = self._disk.read(self._path)
+        done(stored.record if isinstance(stored, _RecordOnDisk) else None)
 
     def save(self, record: ExecutorRecord, done: Callable[[StoreError | None], None], /) -> None:
         seconds = self._disk.fsync_seconds() + self._disk.fsync_seconds()
@@ -96,10 +95,10 @@ class _SandboxStore:
         done(None)
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing: no resources are held."""
 
     def abandon(self) -> None:
-        """What was being written is durable or not; the old file stands until it is."""
+        """Do nothing: the old file stays valid until a pending save replaces it."""
 
 
 class _EtcdPort:
@@ -124,15 +123,15 @@ class _EtcdPort:
         clock = self._hosts.etcd.clock
         match command:
             case Prepare():
-                seconds = self._hosts.etcd.random.uniform(*_PREPARATION)
+                seconds = self._hosts.etcd.random.uniform(*_PREPARE_SECONDS)
                 clock.call_after(seconds, self._prepare, command)
             case StartEtcd():
-                clock.call_after(_FORK, self._start, command)
+                clock.call_after(_FORK_SECONDS, self._start, command)
             case SignalEtcd():
                 self._signal(command)
 
     def close(self) -> None:
-        """The executor's process ends, and etcd with it."""
+        """Kill etcd, because the executor exits."""
         self._closed = True
         if self.process is not None:
             self.process.kill()
@@ -141,30 +140,32 @@ class _EtcdPort:
         return f"{self._container.sandbox}/{data_directory}"
 
     def _prepare(self, command: Prepare) -> None:
+        """Check the ports and the data directory, and move an earlier task's data into it."""
         if self._closed:
             return
         disk = self._host.disk
         target = disk.real(self._path(command.data_directory))
-        found, own = disk.read(target), command.own_data
-        source = find_data(disk, own, command.data_directory) if own is not None else ""
-        taken = [
+        existing = disk.read(target)
+        own_data = command.own_data
+        source = find_data(disk, own_data, command.data_directory) if own_data is not None else ""
+        busy_ports = [
             port
             for port in command.ports
             if self._hosts.etcd.network.listener(command.host, port) is not None
         ]
-        makes_new = own is None or source not in ("", target)
-        if makes_new and isinstance(found, DataDirectory) and not found.empty:
+        target_must_be_empty = own_data is None or source not in ("", target)
+        if target_must_be_empty and isinstance(existing, DataDirectory) and not existing.empty:
             reason = f"the data directory {command.data_directory} is not empty"
             self._post(CommandFailed(command=command, reason=reason))
-        elif taken or command.host != self._host.address:
-            reason = f"cannot listen on {command.host}:{taken or command.ports}"
+        elif busy_ports or command.host != self._host.address:
+            reason = f"cannot listen on {command.host}:{busy_ports or command.ports}"
             self._post(CommandFailed(command=command, reason=reason))
-        elif own is None:
+        elif own_data is None:
             self._post(EtcdPrepared(version=self._hosts.version))
         elif source and self._in_use(source):
             reason = f"somebody runs on {source}"
             self._post(CommandFailed(command=command, reason=reason))
-        elif source == target:  # on a volume, which came with us
+        elif source == target:  # the data is already in place, on the persistent volume
             self._post(EtcdPrepared(version=self._hosts.version))
         elif source:
             disk.delete(target)
@@ -174,14 +175,14 @@ class _EtcdPort:
                 self._hosts.watcher.moved(self._host, source, target)
             self._post(EtcdPrepared(version=self._hosts.version))
         else:
-            self._post(DataMissing(reason=f"there is none in {own.sandbox}"))
+            self._post(DataMissing(reason=f"there is none in {own_data.sandbox}"))
 
     def _in_use(self, path: str) -> bool:
-        """Whether another executor lives in whose sandbox, or on whose volume, that is."""
-        others = [one.container for one in self._hosts.running]
+        """Return whether `path` is in the sandbox or on the volume of another running executor."""
+        containers = [executor.container for executor in self._hosts.running]
         return any(
             other.host is self._host and folder and path.startswith(f"{folder}/")
-            for other in others
+            for other in containers
             if other is not self._container
             for folder in (other.sandbox, other.volume)
         )
@@ -202,13 +203,13 @@ class _EtcdPort:
         self.process = None
         if not self._closed:
             assert process.status is not None
-            found = self._host.disk.read(process.options.data_directory)
+            directory = self._host.disk.read(process.options.data_directory)
             self._post(
                 EtcdExited(
                     run=self._run,
                     wait_status=process.status,
                     log_tail="\n".join(process.log),
-                    data_kept=isinstance(found, DataDirectory) and not found.empty,
+                    data_kept=isinstance(directory, DataDirectory) and not directory.empty,
                     disk_full=self._hosts.etcd.out_of_space(self._host),
                 )
             )
@@ -218,7 +219,7 @@ class _EtcdPort:
         if process is None:
             self._post(CommandFailed(command=command, reason="that etcd has ended"))
             return
-        # Done before etcd acts on it: its end is another event.
+        # The command is done once the signal is sent.  etcd's exit is a separate event.
         self._post(CommandDone(command=command))
         if command.signal == _SIGKILL:
             process.kill()
@@ -227,20 +228,27 @@ class _EtcdPort:
 
 
 def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
-    """The path at which a member's data lies that an earlier task had; "" when it is gone.
+    """Return the path of the data that a member's earlier task left, or "" if it is gone.
 
-    What a task took over without telling anybody is found by the note it left, so all of the disk
-    is looked through.  Data in its place comes first, then the data that was set aside last.
-    No note leads to a member of the same name in an unrelated framework.
+    A real task that takes data over leaves a note of the new location.  Searching the whole disk
+    stands in for following those notes, which never lead to an unrelated framework.  A regular data
+    directory is preferred, and then the one that was set aside last.
     """
     frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
     name = data_directory.removeprefix("data/")
-    for path in sorted(disk.paths, key=lambda one: ("/aside/" in one, -generation_of(one))):
-        found = disk.read(path)
-        here = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
-        if not here or not isinstance(found, DataDirectory) or found.empty or found.damaged:
+    for path in sorted(
+        disk.paths, key=lambda candidate: ("/aside/" in candidate, -generation_of(candidate))
+    ):
+        directory = disk.read(path)
+        name_matches = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
+        if (
+            not name_matches
+            or not isinstance(directory, DataDirectory)
+            or directory.empty
+            or directory.damaged
+        ):
             continue
-        if hexadecimal(found.member_id) == own.member_id:
+        if hexadecimal(directory.member_id) == own.member_id:
             return path
         if not own.member_id and _framework_in(path) in frameworks:
             return path
@@ -275,17 +283,17 @@ class _ProbePort:
         self._client = EtcdClient(hosts.etcd.network, container.host.name, PROBE_WITHIN)
 
     def submit(self, command: Command, /) -> None:
-        """Begin to ask."""
+        """Start the request."""
         match command:
             case ProbeMember():
                 self._client.status(
                     command.client_url, lambda answer: self._probed(command, answer)
                 )
             case AskPeers():
-                self._ask(command)
+                self._ask_peers(command)
 
     def close(self) -> None:
-        """Nothing is held open; late answers find nobody."""
+        """Do nothing: responses that arrive after the exit are dropped."""
 
     def _probed(self, command: ProbeMember, answer: MemberHealth | GatewayError) -> None:
         if isinstance(answer, GatewayError):
@@ -293,7 +301,7 @@ class _ProbePort:
         else:
             self._post(MemberProbed(run=command.run, health=answer))
 
-    def _ask(self, command: AskPeers) -> None:
+    def _ask_peers(self, command: AskPeers) -> None:
         peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
         lists = [
             [hexadecimal(member.id) for member in peer.listed()]
@@ -321,7 +329,8 @@ class ExecutorHost:
             probe_interval=hosts.probe_interval,
             serve_when_drained=SERVE_WHEN_DRAINED in container.environment,
         )
-        clock, host = hosts.etcd.clock, container.host
+        clock = hosts.etcd.clock
+        host = container.host
         for folder in ON_VOLUME if container.volume else ():
             host.disk.link(f"{container.sandbox}/{folder}", f"{container.volume}/{folder}")
         store = _SandboxStore(hosts.etcd, host, f"{container.sandbox}/{RECORD_FILE}")
@@ -352,19 +361,19 @@ class ExecutorHost:
 
     @property
     def etcd(self) -> EtcdProcess | None:
-        """Its etcd, if one runs."""
+        """Return the executor's etcd process, if one runs."""
         return self.etcd_port.process
 
     def kill(self) -> None:
-        """SIGKILL of the container."""
+        """Kill the container with SIGKILL."""
         if self.running:
             self.core.kill()
-            self._over(_SIGKILL)
+            self._clean_up(_SIGKILL)
 
     def _exited(self, status: int, _reason: str) -> None:
-        self._over(status << 8)
+        self._clean_up(status << 8)
 
-    def _over(self, wait_status: int) -> None:
+    def _clean_up(self, wait_status: int) -> None:
         self.container.host.processes.remove(self)
         self._hosts.running.remove(self)
         if self._hosts.keeps_sandboxes:
@@ -396,10 +405,13 @@ class ExecutorHosts:
         *,
         keeps_sandboxes: bool = True,
     ) -> None:
-        """`version`: of the etcd that executors bring with them; `probe_interval`: between two of
-        their looks at an etcd that serves; `controller`: their core, the
-        real one if none is given; `watcher`: told of what is done to data directories; `storage`:
-        where backups go, if anywhere; `keeps_sandboxes`: whether they outlive their executors."""
+        """Configure the executors that `start` creates.
+
+        `version` is their etcd version, and `probe_interval` the seconds between their probes of a
+        serving etcd.  `controller` defaults to the real one.  `watcher` observes changes to data
+        directories, and `storage` is the backup target.  With `keeps_sandboxes`, a sandbox outlives
+        its executor.
+        """
         self.etcd = etcd
         self.keeps_sandboxes = keeps_sandboxes
         self.version = version
@@ -409,7 +421,7 @@ class ExecutorHosts:
         self.watcher = watcher
         self.storage = storage
         self.running: list[ExecutorHost] = []
-        """In the order of their starts."""
+        """The running executors, in the order in which they started."""
         self.finished: list[Container] = []
         """Containers that have ended, and whose sandboxes await the agent's garbage collection."""
         self.pids = 0
@@ -419,7 +431,7 @@ class ExecutorHosts:
         return ExecutorHost(self, container)
 
     def collect(self, host: Host, sandbox: str) -> None:
-        """The agent deletes a sandbox whose executor has ended."""
+        """Delete the sandbox of an exited executor, as the agent's garbage collection does."""
         for path in host.disk.paths:
             if path.startswith(f"{sandbox}/"):
                 host.disk.delete(path)
@@ -428,21 +440,21 @@ class ExecutorHosts:
             self.watcher.collected(host, sandbox)
 
     def collect_finished(self, host: Host) -> None:
-        """The agent deletes the sandboxes of all executors that have ended."""
-        for container in [one for one in self.finished if one.host is host]:
+        """Delete the sandboxes of all exited executors on `host`."""
+        for container in [finished for finished in self.finished if finished.host is host]:
             self.finished.remove(container)
             self.collect(host, container.sandbox)
 
     def with_task(self, task_id: str) -> ExecutorHost | None:
-        """The executor that runs this task."""
-        for one in self.running:
-            task = one.core.model.task
+        """Return the executor that runs this task, or None."""
+        for executor in self.running:
+            task = executor.core.model.task
             if task is not None and task.id == task_id:
-                return one
+                return executor
         return None
 
     def kill_etcd(self, task_id: str) -> bool:
-        """SIGKILL of a task's etcd alone; whether one ran."""
+        """Kill a task's etcd but not its executor.  Return whether etcd was running."""
         executor = self.with_task(task_id)
         if executor is None or executor.etcd is None:
             return False

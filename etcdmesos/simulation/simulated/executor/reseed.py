@@ -1,8 +1,7 @@
-"""What reseeding asks of a member's sandbox, on a simulated disk: snapshots, copies, seeds.
+"""The sandbox operations of a reseed on a simulated disk: snapshots, copies and seeds.
 
-The counterpart of `adapters.sandbox.reseed`: the same steps in the same order, the same ends.
-Whatever is moved, or run with `--force-new-cluster`, is told to whoever watches.  Nothing is
-decided here.
+This is the counterpart of `adapters.sandbox.reseed`, with the same steps, order and outcomes.
+Every move of a data directory and every `--force-new-cluster` is reported to a `Watcher`.
 """
 
 from __future__ import annotations
@@ -60,45 +59,45 @@ __all__ = ["ReseedPort", "Watcher"]
 
 STATUS_WITHIN = 2.0
 SNAPSHOT_WITHIN = 20.0
-_READING = (0.005, 0.05)
-_COPYING = (0.2, 1.5)
-"""Seconds that a copy and its etcd take, between these."""
-_FETCHING = (0.02, 0.5)
-_RESTORING = (0.05, 0.5)
-_RENAMING = (0.001, 0.01)
+_READ_SECONDS = (0.005, 0.05)
+_COPY_SECONDS = (0.2, 1.5)
+"""The range of the time that it takes to copy a data directory and run etcd on the copy."""
+_FETCH_SECONDS = (0.02, 0.5)
+_RESTORE_SECONDS = (0.05, 0.5)
+_RENAME_SECONDS = (0.001, 0.01)
 _BYTES_PER_KEY = 100
 
 
 class Watcher(Protocol):
-    """Told of what is done to data directories, by their paths on the host."""
+    """An observer of the changes to data directories, which are named by their paths on a host."""
 
     def moved(self, host: Host, source: str, target: str) -> None:
-        """A data directory was renamed."""
+        """Record that a data directory was renamed."""
         ...
 
     def removed(self, host: Host, path: str) -> None:
-        """What lies at a path is about to be removed."""
+        """Record that the file or directory at `path` is about to be removed."""
         ...
 
     def collected(self, host: Host, sandbox: str) -> None:
-        """An agent has deleted a sandbox."""
+        """Record that an agent has deleted a sandbox."""
         ...
 
     def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
-        """A snapshot was restored where a member's data was, at a path with its host."""
+        """Record that a snapshot has replaced a member's data.  `path` starts with "host:"."""
         ...
 
     def copy_failed(self, host: Host, path: str) -> None:
-        """A fault has kept the data directory at a path from being copied."""
+        """Record that a fault kept the data directory at `path` from being copied."""
         ...
 
     def forced(self, host: Host, path: str, *, own: bool) -> None:
-        """`--force-new-cluster` was run; `own`: on the member's data, and on no copy."""
+        """Record a `--force-new-cluster`.  `own` means on the member's data and not on a copy."""
         ...
 
 
 class ReseedPort:
-    """A CommandPort for all that reseeding asks of the sandbox."""
+    """A CommandPort for the sandbox operations of a reseed."""
 
     carries_out: tuple[type, ...] = (
         SaveSnapshot,
@@ -127,15 +126,15 @@ class ReseedPort:
         self._closed = False
         self._cancelled = False
         self._jobs: list[tuple[Command, Iterator[float]]] = []
-        """What works on the disk, one after the other, each yielding the seconds it takes."""
+        """The queue of disk jobs.  Each job yields the seconds that its next step takes."""
 
     def submit(self, command: Command, /) -> None:
         """Begin `command`."""
         match command:
             case SaveSnapshot():
-                _Saving(self, command).begin()
+                _SnapshotSave(self, command).begin()
             case ReadCopy():
-                self._host.disk.clock.call_after(_READING[0], self._read_copy, command)
+                self._host.disk.clock.call_after(_READ_SECONDS[0], self._read_copy, command)
             case ReadLog():
                 self._work(command, self._read_log(command))
             case RunCopy():
@@ -155,7 +154,7 @@ class ReseedPort:
                 self.tell(CommandDone(command=command))
 
     def close(self) -> None:
-        """The executor's process ends, and its children with it."""
+        """Stop all jobs, because the executor exits."""
         self._closed = True
 
     def tell(self, event: Event) -> None:
@@ -163,56 +162,56 @@ class ReseedPort:
         if not self._closed:
             self._post(event)
 
-    # One after the other
+    # The job queue
 
     def _work(self, command: Command, job: Iterator[float]) -> None:
         self._cancelled = False
         self._jobs.append((command, job))
         if len(self._jobs) == 1:
-            self._go_on()
+            self._advance_job()
 
-    def _go_on(self) -> None:
-        """Do the next part of the job under way; wait as long as it takes."""
+    def _advance_job(self) -> None:
+        """Run the current job's next step, and continue after the time that it yields."""
         if self._closed:
             return
         command, job = self._jobs[0]
         try:
             seconds = next(job)
         except StopIteration:
-            self._next()
+            self._start_next_job()
         except OfflineFailure as failure:
             if isinstance(command, RunCopy) and not self._cancelled and self._watcher is not None:
                 self._watcher.copy_failed(self._host, self._path(command.data_directory))
             self.tell(CommandFailed(command=command, reason=str(failure)))
-            self._next()
+            self._start_next_job()
         else:
-            self._host.disk.clock.call_after(seconds, self._go_on)
+            self._host.disk.clock.call_after(seconds, self._advance_job)
 
-    def _next(self) -> None:
+    def _start_next_job(self) -> None:
         del self._jobs[0]
         if self._jobs:
-            self._go_on()
+            self._advance_job()
 
-    def _takes(self, seconds: tuple[float, float]) -> float:
+    def _draw_duration(self, seconds: tuple[float, float]) -> float:
         return self._random.uniform(*seconds) + self._host.disk.fsync_seconds()
 
-    def _still_wanted(self) -> None:
+    def _raise_if_cancelled(self) -> None:
         if self._cancelled:
             raise OfflineFailure("ended before it was done")
 
     # The disk
 
-    def _path(self, below: str) -> str:
-        return self._host.disk.real(f"{self._sandbox}/{below}")
+    def _path(self, relative_path: str) -> str:
+        return self._host.disk.real(f"{self._sandbox}/{relative_path}")
 
-    def _data(self, below: str) -> DataDirectory:
-        found = self._host.disk.read(self._path(below))
-        if not isinstance(found, DataDirectory):
-            raise OfflineFailure(f"there is no {below}")
-        return found
+    def _data_directory(self, relative_path: str) -> DataDirectory:
+        directory = self._host.disk.read(self._path(relative_path))
+        if not isinstance(directory, DataDirectory):
+            raise OfflineFailure(f"there is no {relative_path}")
+        return directory
 
     def keep(self, path: str, snapshot: Snapshot, applied_index: int) -> SavedSnapshot:
-        """Write a snapshot's file in the place of an earlier one.  Raises OfflineFailure."""
+        """Write a snapshot file, replacing any earlier one.  Raises OfflineFailure."""
         if self._host.disk.full:
             raise OfflineFailure("no space left on device")
         self._host.disk.delete(self._path(path))
@@ -227,17 +226,19 @@ class ReseedPort:
 
     def _move(self, source: str, target: str) -> None:
         self._host.disk.rename(self._path(source), self._path(target))
-        found = self._host.disk.read(self._path(target))
-        empty = isinstance(found, DataDirectory) and found.empty
+        directory = self._host.disk.read(self._path(target))
+        empty = isinstance(directory, DataDirectory) and directory.empty
         if self._watcher is not None and not empty:
             self._watcher.moved(self._host, self._path(source), self._path(target))
 
     def _read_copy(self, command: ReadCopy) -> None:
+        """Post the cluster ID, revision and members in the data directory's backend, if any."""
         data = self._host.disk.read(self._path(command.data_directory))
         if not isinstance(data, DataDirectory) or data.empty or data.damaged:
             self.tell(CopyRead())
             return
-        backend, cluster_id = data.backend(), hexadecimal(data.cluster_id)
+        backend = data.backend()
+        cluster_id = hexadecimal(data.cluster_id)
         # The simulated backend is written only at the exit, but real etcd writes it every 100 ms.
         etcd = data.holder
         state = etcd.raft.state if isinstance(etcd, EtcdProcess) and etcd.serving_peers else backend
@@ -245,8 +246,8 @@ class ReseedPort:
         self.tell(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
-        yield self._takes(_READING)
-        data = self._data(command.data_directory)
+        yield self._draw_duration(_READ_SECONDS)
+        data = self._data_directory(command.data_directory)
         if data.damaged or data.empty:
             raise OfflineFailure("no file of the log can be read")
         end = LogEnd(
@@ -261,17 +262,18 @@ class ReseedPort:
         self.tell(LogRead(end=end))
 
     def _run_copy(self, command: RunCopy) -> Iterator[float]:
-        data = self._data(command.data_directory)
+        """Run `--force-new-cluster` on a copy of the member's data, and save a snapshot of it."""
+        data = self._data_directory(command.data_directory)
         if self._host.disk.full:
             raise OfflineFailure("no space left on device")
-        own = command.copy_directory == command.data_directory
-        copy = data if own else data.copy()
-        yield self._takes(_COPYING)
-        self._still_wanted()
+        in_place = command.copy_directory == command.data_directory
+        copy = data if in_place else data.copy()
+        yield self._draw_duration(_COPY_SECONDS)
+        self._raise_if_cancelled()
         if copy.damaged or copy.empty:
             raise OfflineFailure("the copy's etcd ended: the database cannot be read")
         if self._watcher is not None:
-            self._watcher.forced(self._host, self._path(command.data_directory), own=own)
+            self._watcher.forced(self._host, self._path(command.data_directory), own=in_place)
         copy.commit_up_to(command.applied_index)
         copy.force_new_cluster()
         snapshot = Snapshot(copy.state(), copy.member_id, copy.cluster_id)
@@ -279,34 +281,40 @@ class ReseedPort:
         self.tell(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _fetch(self, command: FetchSnapshot) -> Iterator[float]:
-        yield self._takes(_READING)
+        yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no backup target"
-        party, go_on = self._host.name, self._still_wanted
-        snapshot = yield from download(command, self._storage, party, go_on)
+        snapshot = yield from download(
+            command, self._storage, self._host.name, self._raise_if_cancelled
+        )
         kept = self.keep(command.path, snapshot, 0)
         saved = evolve(kept, size=command.size, revision=command.revision)
         self.tell(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
-        yield self._takes(_READING)
+        """Download change log revisions, and save the member's snapshot extended by them."""
+        yield self._draw_duration(_READ_SECONDS)
         assert self._storage is not None, "this world has no change log to fetch"
-        order, party, go_on = command.order, self._host.name, self._still_wanted
-        written = yield from download_changes(order, self._storage, party, go_on)
-        own = self._host.disk.read(self._path(command.snapshot.path))
-        if not isinstance(own, Snapshot):
+        order = command.order
+        written = yield from download_changes(
+            order, self._storage, self._host.name, self._raise_if_cancelled
+        )
+        snapshot = self._host.disk.read(self._path(command.snapshot.path))
+        if not isinstance(snapshot, Snapshot):
             raise OfflineFailure(f"{command.snapshot.path} cannot be read")
         committed = command.snapshot.committed_revision
         if list(written) != list(range(committed + 1, order.revision + 1)):
             raise OfflineFailure(f"the change log broke off before revision {order.revision}")
-        state = own.state
+        state = snapshot.state
         if any(state.keys.get(key) != revision for revision, key in written.items()):
+            # The change log overrides the snapshot's writes above its committed revision.
             state = state.moved_to(committed, {}).moved_to(order.revision, written)
-        extended = evolve(own, state=state)
+        extended = evolve(snapshot, state=state)
         saved = self.keep(command.path, extended, command.snapshot.applied_index)
         self.tell(SnapshotExtended(snapshot=saved))
 
     def _restore(self, command: RestoreSeed) -> Iterator[float]:
-        yield self._takes(_FETCHING)
+        """Set the member's data aside, and restore the snapshot as a cluster of one member."""
+        yield self._draw_duration(_FETCH_SECONDS)
         disk = self._host.disk
         snapshot = disk.read(self._path(command.snapshot))
         if not isinstance(snapshot, Snapshot) or snapshot.sha256 != command.sha256:
@@ -318,10 +326,10 @@ class ReseedPort:
             disk.write(self._path(command.data_directory), DataDirectory())
         if disk.read(self._path(command.aside)) is not None:
             raise OfflineFailure(f"{command.aside} exists already")
-        self._still_wanted()
+        self._raise_if_cancelled()
         self._move(command.data_directory, command.aside)
-        yield self._takes(_RESTORING)
-        self._still_wanted()
+        yield self._draw_duration(_RESTORE_SECONDS)
+        self._raise_if_cancelled()
         if disk.full:
             raise OfflineFailure("no space left on device")
         restored = restore(
@@ -340,7 +348,8 @@ class ReseedPort:
         self.tell(SeedRestored(generation=command.generation))
 
     def _put_back(self, command: PutBack) -> Iterator[float]:
-        yield self._takes(_RENAMING)
+        """Undo a seed: move its data away, and move the data that was set aside back."""
+        yield self._draw_duration(_RENAME_SECONDS)
         disk = self._host.disk
         if disk.read(self._path(command.aside)) is not None:
             if disk.read(self._path(command.data_directory)) is not None:
@@ -350,7 +359,7 @@ class ReseedPort:
         self.tell(CommandDone(command=command))
 
     def _remove_kept(self, command: RemoveKept) -> Iterator[float]:
-        yield self._takes(_RENAMING)
+        yield self._draw_duration(_RENAME_SECONDS)
         self._remove(command.paths)
         self.tell(CommandDone(command=command))
 
@@ -361,49 +370,53 @@ class ReseedPort:
             self._host.disk.delete(self._path(path))
 
 
-class _Saving:
-    """A snapshot of the running etcd: Status, stream, Status again."""
+class _SnapshotSave:
+    """A snapshot of the running etcd, between two Status calls that must report the same state."""
 
-    def __init__(self, work: ReseedPort, command: SaveSnapshot) -> None:
-        self._work = work
+    def __init__(self, port: ReseedPort, command: SaveSnapshot) -> None:
+        self._port = port
         self._command = command
-        self._before: MemberHealth | None = None
+        self._first_status: MemberHealth | None = None
         self._snapshot: Snapshot | None = None
 
     def begin(self) -> None:
         """Ask for the first Status."""
-        self._work.client.status(self._command.client_url, self._or_fail(self._first))
+        self._port.client.status(self._command.client_url, self._or_fail(self._on_first_status))
 
-    def _or_fail(self, go_on: Callable[[Any], None]) -> Callable[[Any], None]:
+    def _or_fail(self, on_success: Callable[[Any], None]) -> Callable[[Any], None]:
+        """Return a callback that fails the command on an error, or else calls `on_success`."""
+
         def answered(answer: Any) -> None:
             if isinstance(answer, GatewayError):
-                self._work.tell(CommandFailed(command=self._command, reason=str(answer)))
+                self._port.tell(CommandFailed(command=self._command, reason=str(answer)))
             else:
-                go_on(answer)
+                on_success(answer)
 
         return answered
 
-    def _first(self, health: MemberHealth) -> None:
-        self._before = health
-        url, user = self._command.client_url, bool(self._command.user_token)
-        evolve(self._work.streams, user=user).snapshot(url, self._or_fail(self._streamed))
+    def _on_first_status(self, health: MemberHealth) -> None:
+        self._first_status = health
+        url = self._command.client_url
+        user = bool(self._command.user_token)
+        evolve(self._port.streams, user=user).snapshot(url, self._or_fail(self._on_snapshot))
 
-    def _streamed(self, snapshot: Snapshot) -> None:
+    def _on_snapshot(self, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
-        self._work.client.status(self._command.client_url, self._or_fail(self._last))
+        self._port.client.status(self._command.client_url, self._or_fail(self._on_second_status))
 
-    def _last(self, health: MemberHealth) -> None:
-        before, command = self._before, self._command
+    def _on_second_status(self, health: MemberHealth) -> None:
+        before = self._first_status
+        command = self._command
         assert before is not None
         assert self._snapshot is not None
         if (before.revision, before.applied_index) != (health.revision, health.applied_index):
             reason = "the member took in more while the snapshot was taken"
-            self._work.tell(CommandFailed(command=command, reason=reason))
+            self._port.tell(CommandFailed(command=command, reason=reason))
             return
         try:
-            saved = self._work.keep(command.path, self._snapshot, before.applied_index)
+            saved = self._port.keep(command.path, self._snapshot, before.applied_index)
         except OfflineFailure as failure:
-            self._work.tell(CommandFailed(command=command, reason=str(failure)))
+            self._port.tell(CommandFailed(command=command, reason=str(failure)))
             return
         generation = command.generation
-        self._work.tell(SnapshotSaved(generation=generation, of_copy=False, snapshot=saved))
+        self._port.tell(SnapshotSaved(generation=generation, of_copy=False, snapshot=saved))

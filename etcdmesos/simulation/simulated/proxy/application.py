@@ -26,7 +26,7 @@ WRITE_INTERVAL = 3.0
 
 
 class Application:
-    """Runs on the proxy's machine."""
+    """An etcd client on the proxy's machine, which writes a key every WRITE_INTERVAL seconds."""
 
     def __init__(self, world: World, proxy: ProxyHost) -> None:
         self.last_served: ProxyServed | None = None
@@ -68,6 +68,7 @@ class Application:
         self._client.put(member.options.client_url, key, answered)
 
     def _report_wait(self) -> None:
+        """Report to the oracles how long the proxy has failed to serve the expected cluster."""
         now = self._world.clock.now
         model = self._proxy.model
         cluster = self._expected_cluster()

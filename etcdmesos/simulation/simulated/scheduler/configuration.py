@@ -25,7 +25,7 @@ from etcdmesos.simulation.simulated.mesos.options import AgentSpec, zone_name
 MASTER = "master:5050"
 TARGET = "s3://simulated/etcd"
 TOOL = "etcd-mesos simulated"
-_NUMBERS = ("heartbeat-interval", "election-timeout", "snapshot-count")
+_NUMERIC_OPTIONS = ("heartbeat-interval", "election-timeout", "snapshot-count")
 _NOT_SIMULATED = (
     "adopt", "adopt_accept", "restore_from", "restore_at", "start_empty",
     "uninstall", "forget_cluster", "rebuild_record", "volume_type",
@@ -79,12 +79,12 @@ def record_is_in_zookeeper(config: SchedulerConfig) -> bool:
 
 def agent_for(settings: Settings, zone: str) -> AgentSpec:
     """Return an agent with room for all members.  Attributes such as `rack` name its zone."""
-    room = 2 * settings.cluster_size
+    members_per_agent = 2 * settings.cluster_size
     volume = settings.volumes.size if settings.volumes else 0.0
     return AgentSpec(
-        cpus=room * settings.cpus,
-        memory=room * settings.memory,
-        disk=room * (settings.disk + volume),
+        cpus=members_per_agent * settings.cpus,
+        memory=members_per_agent * settings.memory,
+        disk=members_per_agent * (settings.disk + volume),
         region="region" if zone else "",
         zone=zone,
         attributes=tuple((rule.field, zone) for rule in settings.constraints if zone),
@@ -92,7 +92,10 @@ def agent_for(settings: Settings, zone: str) -> AgentSpec:
 
 
 def _for_simulated_agents(constraint: Constraint) -> Constraint | None:
-    """Return None if the constraint selects real agents by name, unless it names a single zone."""
+    """Adapt a constraint to the simulated agents, or return None if it names real ones.
+
+    A constraint that names a single zone is mapped to the first simulated zone.
+    """
     operator, value = constraint.operator, constraint.value
     if operator not in (Operator.LIKE, Operator.UNLIKE, Operator.CLUSTER) or not value:
         return constraint
@@ -105,7 +108,7 @@ def _for_simulated_agents(constraint: Constraint) -> Constraint | None:
 def _check_etcd_options(config: SchedulerConfig) -> None:
     """Reject numbers that the simulated etcd cannot use.  A real scheduler asks etcd itself."""
     for option in config.etcd_option:
-        if _name_of(option) in _NUMBERS and not re.fullmatch(r"[^=]+=[1-9]\d{0,8}", option):
+        if _name_of(option) in _NUMERIC_OPTIONS and not re.fullmatch(r"[^=]+=[1-9]\d{0,8}", option):
             raise BadUsage(f"-etcd-option={option:.80}: must be a whole number above 0")
     arguments = etcd_options(config).arguments
     heartbeat = etcd_trial.number(arguments, "heartbeat-interval") or 100

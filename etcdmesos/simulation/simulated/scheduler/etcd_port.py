@@ -1,6 +1,6 @@
-"""The controller's port to etcd, in the simulation.
+"""The scheduler's port to etcd, in the simulation.
 
-The counterpart of the one in `adapters`; both must tell the same events of the same happenings.
+It must post the same events as the real port in `adapters` does in the same situation.
 """
 
 from __future__ import annotations
@@ -51,24 +51,23 @@ __all__ = ["EtcdPort"]
 RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
 DEFRAGMENTS_FOR = 2.0
-"""Seconds."""
 RESPONSE_SECONDS = 0.001
 """A process that has the CPU answers a timed request in this time."""
 CHANGE_TIMEOUT = 5.0
-"""Seconds, as the real adapter's for the list and for changes."""
+"""The real adapter's timeout for MemberList and for changes, in seconds."""
 
 
 @define(eq=False)
 class EtcdPort:
-    """A CommandPort for everything that is asked of etcd."""
+    """A CommandPort for all of the scheduler's requests to etcd."""
 
     _client: EtcdClient
     _post: Post[Event]
     _user: bool = False
-    """Whether the scheduler knows a user."""
+    """Whether the scheduler has an etcd login."""
     _cpu_wait: Callable[[], float] = lambda: 0.0
     """Returns how long the scheduler has to wait for the CPU now."""
-    _patient: EtcdClient = field(init=False)
+    _long_timeout_client: EtcdClient = field(init=False)
     carries_out: tuple[type, ...] = (
         ProbeMember,
         ProbeProgress,
@@ -87,22 +86,22 @@ class EtcdPort:
 
     def __attrs_post_init__(self) -> None:
         self._client = evolve(self._client, user=self._user)
-        self._patient = evolve(self._client, timeout=CHANGE_TIMEOUT)
+        self._long_timeout_client = evolve(self._client, timeout=CHANGE_TIMEOUT)
 
     def submit(self, command: Command, /) -> None:
-        """Begin the call; its answer or its outcome comes as one event."""
+        """Start the request.  Its result or failure is posted as one event."""
         if isinstance(command, ProbeMember):
             self._probe(command)
         elif isinstance(command, ProbeProgress):
             timeout = REQUEST_SECONDS if command.patient else self._client.timeout
             evolve(self._client, timeout=timeout).prove_progress(
                 command.client_url,
-                self._told(command, self._progressed(command)),
+                self._result_callback(command, self._progress_event_factory(command)),
             )
         elif isinstance(command, ListMembers):
             self._list(command)
         elif isinstance(command, FindOutsiders):
-            find_outsiders(self._patient, command, self._post)
+            find_outsiders(self._long_timeout_client, command, self._post)
         elif isinstance(command, Defragment):
             self._defragment(command)
         elif isinstance(command, StopWrites):
@@ -113,7 +112,7 @@ class EtcdPort:
             self._change(command)
 
     def close(self) -> None:
-        """Nothing to give up: whoever posts to an ended process posts to nobody."""
+        """Do nothing: events that are posted after the exit are dropped."""
 
     def _probe(self, command: ProbeMember) -> None:
         """Ask for the member's status.  The measurements need no further messages here."""
@@ -129,7 +128,7 @@ class EtcdPort:
 
         def answered(answer: Any) -> None:
             own_wait = self._cpu_wait()
-            post = self._told(command, partial(probed, own_wait))
+            post = self._result_callback(command, partial(probed, own_wait))
             if own_wait:
                 network.clock.call_after(own_wait, post, answer)
             else:
@@ -138,115 +137,130 @@ class EtcdPort:
         self._client.status(command.client_url, answered)
 
     def _list(self, command: ListMembers) -> None:
-        """As the real adapter: a linearizable read first, since 3.4 lists what it has applied."""
-        told = self._told(command, lambda listed: MembersListed(members=listed))
+        """List the members after a linearizable read, because etcd 3.4's list may be stale."""
+        post_result = self._result_callback(command, lambda listed: MembersListed(members=listed))
 
-        def read(answer: Any) -> None:
+        def on_read(answer: Any) -> None:
             if isinstance(answer, GatewayError) and not answer.lacks_access:
-                told(answer)
+                post_result(answer)
                 return
             refusal = str(answer) if isinstance(answer, GatewayError) else ""
 
-            def listed(found: Any) -> None:
-                told(evolve(found, refusal=refusal) if isinstance(found, MemberList) else found)
+            def listed(result: Any) -> None:
+                post_result(
+                    evolve(result, refusal=refusal) if isinstance(result, MemberList) else result
+                )
 
-            self._patient.list_members(command.client_url, listed)
+            self._long_timeout_client.list_members(command.client_url, listed)
 
-        self._patient.get(command.client_url, "\0", read)
+        self._long_timeout_client.get(command.client_url, "\0", on_read)
 
     def _defragment(self, command: Defragment) -> None:
-        """It takes a while, frees nothing, and fails if the member does not answer afterwards."""
+        """Simulate a defragmentation that frees nothing: wait, then get the member's status."""
 
         def done(health: MemberHealth) -> Event:
             size = health.db_size
             sizes = Defragmented(member=command.member, before=size, after=size, quota=0)
             return MemberDefragmented(sizes=sizes)
 
-        ask = partial(self._patient.status, command.client_url, self._told(command, done))
-        self._client.network.clock.call_after(DEFRAGMENTS_FOR, ask)
+        request_status = partial(
+            self._long_timeout_client.status,
+            command.client_url,
+            self._result_callback(command, done),
+        )
+        self._client.network.clock.call_after(DEFRAGMENTS_FOR, request_status)
 
     def _stop_writes(self, command: StopWrites) -> None:
         """Raise the alarm, then ask the same member for its revision."""
-        told = self._told(
-            command, lambda h: WritesStopped(cluster_id=h.cluster_id, revision=h.revision)
+        post_result = self._result_callback(
+            command,
+            lambda health: WritesStopped(cluster_id=health.cluster_id, revision=health.revision),
         )
 
-        def raised(answer: Any) -> None:
+        def on_alarm_raised(answer: Any) -> None:
             if isinstance(answer, GatewayError):
-                told(answer)
+                post_result(answer)
             else:
-                self._patient.status(command.client_url, told)
+                self._long_timeout_client.status(command.client_url, post_result)
 
         alarm = Alarm(command.alarm.member_id, command.alarm.kind)
-        self._patient.arm(command.client_url, alarm, raised)
+        self._long_timeout_client.arm(command.client_url, alarm, on_alarm_raised)
 
-    def _progressed(self, command: ProbeProgress) -> Callable[[Any], Event]:
+    def _progress_event_factory(self, command: ProbeProgress) -> Callable[[Any], Event]:
         token = TOKEN if self._user else ""
         return lambda _: ProgressMade(member=command.member, user_token=token)
 
     def _change(self, command: Command) -> None:
-        done = self._told(command, lambda _: CommandDone(command=command))
+        done = self._result_callback(command, lambda _: CommandDone(command=command))
         if isinstance(command, AddLearner):
-            self._patient.add_member(command.client_url, (command.peer_url,), done, learner=True)
+            self._long_timeout_client.add_member(
+                command.client_url, (command.peer_url,), done, learner=True
+            )
         elif isinstance(command, PromoteLearner):
-            self._patient.promote(command.client_url, command.id, done)
+            self._long_timeout_client.promote(command.client_url, command.id, done)
         elif isinstance(command, MoveLeader):
-            self._patient.move_leader(command.client_url, command.id, done)
+            self._long_timeout_client.move_leader(command.client_url, command.id, done)
         elif isinstance(command, RemoveMember):
-            self._patient.remove_member(command.client_url, command.id, done)
+            self._long_timeout_client.remove_member(command.client_url, command.id, done)
         elif isinstance(command, DisarmAlarm | AllowWrites):
             alarm = Alarm(command.alarm.member_id, command.alarm.kind)
-            self._patient.disarm(command.client_url, alarm, done)
+            self._long_timeout_client.disarm(command.client_url, alarm, done)
         else:
             raise TypeError(f"not for this port: {command!r}")
 
-    def _told(self, command: Command, event: Callable[[Any], Event]) -> Callable[[Any], None]:
-        """Posts `event` of an answer, and what is known when there is none."""
-        changes = isinstance(command, (*RECONFIGURES, StopWrites, AllowWrites))
+    def _result_callback(
+        self, command: Command, make_event: Callable[[Any], Event]
+    ) -> Callable[[Any], None]:
+        """Return a callback that posts `make_event(answer)`, or the failure of `command`.
 
-        def tell(answer: Any) -> None:
+        A change that etcd may have applied despite the error is posted as CommandUnknown.
+        """
+        is_change = isinstance(command, (*RECONFIGURES, StopWrites, AllowWrites))
+
+        def post_result(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
-                self._post(event(answer))
-            elif changes and not answer.certain:
+                self._post(make_event(answer))
+            elif is_change and not answer.certain:
                 self._post(CommandUnknown(command=command, reason=str(answer)))
             else:
                 self._post(CommandFailed(command=command, reason=str(answer)))
 
-        return tell
+        return post_result
 
 
 # The counterpart of `adapters.etcd.finder`.
 
 NOWHERE = "http://nowhere:1"
-"""For a member that names no address: nobody listens there."""
+"""An unreachable URL, which stands in for a member that has no client URL."""
 
 
 def find_outsiders(client: EtcdClient, command: FindOutsiders, post: Post[Event]) -> None:
-    """Have the first member that answers list all, and ask each how it is."""
+    """Get the member list from the first URL that responds, then probe each listed member."""
 
-    def ask(urls: Sequence[str]) -> None:
+    def try_urls(urls: Sequence[str]) -> None:
         def listed(answer: Any) -> None:
             if isinstance(answer, MemberList):
-                _ask_each(client, answer, post)
+                _probe_listed_members(client, answer, post)
             elif len(urls) > 1:
-                ask(urls[1:])
+                try_urls(urls[1:])
             else:
                 post(CommandFailed(command=command, reason=str(answer)))
 
         client.list_members(urls[0], listed)
 
-    ask(command.client_urls)
+    try_urls(command.client_urls)
 
 
-def _ask_each(client: EtcdClient, listing: MemberList, post: Post[Event]) -> None:
-    found: dict[str, FoundMember] = {}
+def _probe_listed_members(client: EtcdClient, listing: MemberList, post: Post[Event]) -> None:
+    """Get every listed member's status, and post the cluster once all results are in."""
+    results: dict[str, FoundMember] = {}
 
-    def ask(entry: ListedMember) -> None:
+    def probe(entry: ListedMember) -> None:
         url = entry.client_urls[0] if entry.client_urls else ""
 
         def answered(answer: Any) -> None:
             healthy = isinstance(answer, MemberHealth)
-            found[entry.id] = FoundMember(
+            results[entry.id] = FoundMember(
                 id=entry.id,
                 name=entry.name,
                 peer_urls=entry.peer_urls,
@@ -255,12 +269,12 @@ def _ask_each(client: EtcdClient, listing: MemberList, post: Post[Event]) -> Non
                 health=answer if healthy else None,
                 failure="" if healthy else str(answer),
             )
-            if len(found) == len(listing.members):
-                members = tuple(found[one.id] for one in listing.members)
+            if len(results) == len(listing.members):
+                members = tuple(results[member.id] for member in listing.members)
                 cluster = FoundCluster(cluster_id=listing.cluster_id, members=members)
                 post(OutsidersFound(cluster=cluster))
 
         client.status(url or NOWHERE, answered)
 
     for entry in listing.members:
-        ask(entry)
+        probe(entry)

@@ -21,8 +21,9 @@ from etcdmesos.statemachine.step import Event
 
 __all__ = ["Hashing"]
 
-TRIES, AGAIN = 5, 0.5
-"""How often a member that is behind is asked, and the seconds in between."""
+MAX_TRIES = 5
+"""The number of times that a lagging member is asked for its hash."""
+RETRY_SECONDS = 0.5
 
 
 @define(eq=False)
@@ -34,21 +35,23 @@ class Hashing:
     _post: Post[Event]
     _hashes: dict[str, DataHash] = field(factory=dict)
     _failures: dict[str, str] = field(factory=dict)
-    _before: dict[str, MemberHealth] = field(factory=dict)
+    _first_statuses: dict[str, MemberHealth] = field(factory=dict)
     _positions: dict[str, Position] = field(factory=dict)
 
     def go_on(self) -> None:
-        """Ask the next member for its hash, or go on with the positions."""
+        """Ask the next member for its hash.  After the last one, read each status twice."""
         command, hashes, failures = self._command, self._hashes, self._failures
-        if left := command.members[len(hashes) + len(failures) :]:
-            self._ask(left[0], TRIES)
+        if remaining := command.members[len(hashes) + len(failures) :]:
+            self._request_hash(remaining[0], MAX_TRIES)
         else:
-            self._read(2 * [member for member in command.members if member.member in hashes])
+            self._read_statuses(
+                2 * [member for member in command.members if member.member in hashes]
+            )
 
-    def _read(self, left: list[HashData]) -> None:
-        """Ask each of these for its status, and then post the result."""
-        if left:
-            self._client.status(left[0].client_url, partial(self._take_status, left))
+    def _read_statuses(self, remaining: list[HashData]) -> None:
+        """Ask each member in `remaining` for its status in turn, then post the result."""
+        if remaining:
+            self._client.status(remaining[0].client_url, partial(self._on_status, remaining))
             return
         self._post(
             MembersHashed(
@@ -59,26 +62,35 @@ class Hashing:
             )
         )
 
-    def _take_status(self, left: list[HashData], status: MemberHealth | GatewayError) -> None:
-        member, *left = left
+    def _on_status(self, remaining: list[HashData], status: MemberHealth | GatewayError) -> None:
+        """Handle the status of the first member in `remaining`, and continue with the others.
+
+        A second status yields a position if the member has applied every commit of the first round.
+        """
+        member, *remaining = remaining
         if isinstance(status, GatewayError) or status.cluster_id != self._command.cluster_id:
-            left = [other for other in left if other != member]
-        elif (before := self._before.get(member.member)) is None:
-            self._before[member.member] = status
-        elif status.applied_index >= max(first.commit_index for first in self._before.values()):
+            remaining = [other for other in remaining if other != member]
+        elif (before := self._first_statuses.get(member.member)) is None:
+            self._first_statuses[member.member] = status
+        elif status.applied_index >= max(
+            first.commit_index for first in self._first_statuses.values()
+        ):
             self._positions[member.member] = Position(revision=(before.revision, status.revision))
-        self._read(left)
+        self._read_statuses(remaining)
 
-    def _ask(self, member: HashData, tries: int) -> None:
-        revision = next((one.revision for one in self._hashes.values()), 0)
-        self._client.hash_at(member.client_url, revision, partial(self._answered, member, tries))
+    def _request_hash(self, member: HashData, tries: int) -> None:
+        """Request the member's hash at the first hash's revision, or else at its newest one."""
+        revision = next((data_hash.revision for data_hash in self._hashes.values()), 0)
+        self._client.hash_at(member.client_url, revision, partial(self._on_hash, member, tries))
 
-    def _answered(
+    def _on_hash(
         self, member: HashData, tries: int, answer: tuple[str, DataHash] | GatewayError
     ) -> None:
         if isinstance(answer, GatewayError):
             if FUTURE_REVISION.text in str(answer) and tries > 1:
-                self._client.network.clock.call_after(AGAIN, self._ask, member, tries - 1)
+                self._client.network.clock.call_after(
+                    RETRY_SECONDS, self._request_hash, member, tries - 1
+                )
                 return
             self._failures[member.member] = str(answer)
         elif answer[0] != self._command.cluster_id:

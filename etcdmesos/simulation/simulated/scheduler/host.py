@@ -1,6 +1,6 @@
-"""A machine on which schedulers run, one after the other: each is a new process with a new model.
+"""A machine that runs successive scheduler processes, each with a new model.
 
-What the controller decides is not looked into here.
+This module connects the real controller to simulated ports.  It does not judge its decisions.
 """
 
 from __future__ import annotations
@@ -51,14 +51,12 @@ if TYPE_CHECKING:
 __all__ = ["AuthorityPort", "IdentityPort", "SchedulerHost"]
 
 
-# Certificates of members in the simulation: who signs them, and who has the key.
-#
-# The counterparts of `adapters.certificates.port` and `member_identity`.  A certificate is the
-# name of the key that it is for; only its way is simulated.
+# Member certificates: the counterparts of `adapters.certificates.port` and `member_identity`.  Only
+# the exchange is simulated, so a certificate is just the name of its key.
 
 
 SECONDS = 0.005
-"""To make a key, or to sign one."""
+"""The time that it takes to generate or sign a key."""
 
 
 class AuthorityPort:
@@ -71,7 +69,7 @@ class AuthorityPort:
         self._post = post
 
     def submit(self, command: Command, /) -> None:
-        """Sign."""
+        """Sign the member's public key."""
         assert isinstance(command, SignCertificate)
         signed = CertificateSigned(
             task_id=command.task_id,
@@ -82,7 +80,7 @@ class AuthorityPort:
         self._clock.call_after(SECONDS, self._post, signed)
 
     def close(self) -> None:
-        """Whoever posts to an ended process posts to nobody."""
+        """Do nothing: events that are posted after the exit are dropped."""
 
 
 class IdentityPort:
@@ -96,7 +94,7 @@ class IdentityPort:
         self._key = f"the key of {container.sandbox}"
 
     def submit(self, command: Command, /) -> None:
-        """Make the key, or take a certificate that is for it."""
+        """Generate the key, read the expiry dates, or install a certificate for the key."""
         answer: Event
         if isinstance(command, MakeKey):
             answer = KeyMade(public_key=self._key, key_file="tls/member.key")
@@ -110,22 +108,22 @@ class IdentityPort:
         self._clock.call_after(SECONDS, self._post, answer)
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing: no resources are held."""
 
 
 PROBES = (ProbeMember, ProbeProgress, ReadChanges)
 
 
-class _Answers:
-    """A CommandPort for what the operator is answered, which he reads."""
+class _OperatorResponsePort:
+    """A CommandPort for the responses to the operator."""
 
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
     def submit(self, command: Command, /) -> None:
-        """It is shown to him."""
+        """Discard the response."""
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing: no resources are held."""
 
 
 class SchedulerHost(Supervised[Model, Record]):
@@ -137,11 +135,11 @@ class SchedulerHost(Supervised[Model, Record]):
         super().__init__(world, host)
         self.admin_port = 23400
         self._watches: list[Callable[[Command], bool]] = []
-        self._claim: Callable[[], None] | None = None
+        self._before_claim: Callable[[], None] | None = None
         self.change_log: ChangeLogPort | None = None
-        """Of the latest process, if backups are taken."""
-        self._claims = False
-        """Whether what the last step saves is the first record of its epoch."""
+        """The latest process's change log port, if backups are enabled."""
+        self._save_claims_epoch = False
+        """Whether the last step saves the first record of a new epoch."""
 
     @property
     def admin_url(self) -> str:
@@ -150,15 +148,16 @@ class SchedulerHost(Supervised[Model, Record]):
 
     @property
     def epoch(self) -> int:
-        """The one that the running process has claimed, 0 for none."""
+        """Return the epoch that the running process has claimed, or 0."""
         return self._core.model.leadership.epoch if self._core and self._core.running else 0
 
     @property
     def rebuilds(self) -> bool:
-        """Whether the running process is rebuilding the record: it has no epoch until then."""
+        """Return whether the running process is rebuilding the record, and so has no epoch yet."""
         return self.model is not None and self.model.store.rebuilding
 
     def _make(self, clock: ProcessClock) -> CoreHost[Model, Record]:
+        """Create a scheduler process with all its ports, and a random monotonic clock offset."""
         world = self._world
         if not world.config.zk_framework_persist and world.books.durable is not None:
             world.records.replace(None)  # it was only in the memory of the last process
@@ -175,12 +174,12 @@ class SchedulerHost(Supervised[Model, Record]):
             ZooKeeperRecord(self._client, world.record_path),
             offset=offset,
         )
-        core.on_error = self._failed
+        core.on_error = self._raise_violation
         etcd = world.cores.etcd_client(
             world.network, self.host.name, world.config.probe_timeout_seconds
         )
         core.attach(EtcdPort(etcd, core.post, world.has_etcd_user, self.host.cpu_wait))
-        core.attach(_Answers())
+        core.attach(_OperatorResponsePort())
         core.attach(AuthorityPort(world.clock, core.post))
         if world.storage is not None:
             process = Process(world, clock, self.host.name, core.post, self._framework_id)
@@ -195,6 +194,7 @@ class SchedulerHost(Supervised[Model, Record]):
         return core
 
     def _begun(self, core: CoreHost[Model, Record], clock: ProcessClock) -> None:
+        """Connect the new process to ZooKeeper, and join the election if there is one."""
         world = self._world
         world.see(f.SchedulerStarted(process=self.process))
         self._client.start()
@@ -203,29 +203,31 @@ class SchedulerHost(Supervised[Model, Record]):
             Election(self._client, clock, world.election_path, name, core.post).start()
 
     def _framework_id(self) -> str:
-        """Empty until the cluster has served."""
+        """Return the framework ID, or "" until the cluster has served."""
         record = self._core.model.record if self._core is not None else None
         return record.framework_id if record is not None and record.served else ""
 
     def stop(self) -> None:
-        """SIGTERM."""
+        """Stop the scheduler as SIGTERM does."""
         self.post(StopAsked())
 
-    def watch(self, act: Callable[[Command], bool]) -> None:
-        """Call `act` with every command that the running process lets go of, until it says yes."""
-        self._watches.append(act)
+    def watch(self, callback: Callable[[Command], bool]) -> None:
+        """Pass each command but probes from this process to `callback`, until it returns True."""
+        self._watches.append(callback)
 
-    def at_claim(self, act: Callable[[], None] | None) -> None:
-        """Call `act` right before the next time that a process here writes a new epoch."""
-        self._claim = act
+    def at_claim(self, callback: Callable[[], None] | None) -> None:
+        """Call `callback` once, just before a process on this machine next saves a new epoch."""
+        self._before_claim = callback
 
-    # The process' inside, watched
+    # Hooks that observe the process
 
     def _step(self, model: Model, event: Event, now: float) -> Step[Model, Record]:
         world = self._world
         step: Step[Model, Record] = world.cores.step(model, event, now)
         self._count(now)
-        self._claims = step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
+        self._save_claims_epoch = (
+            step.save is not None and step.save.sequence == FIRST_SAVE_SEQUENCE
+        )
         if world.trace.on:
             world.narrator.stepped(self.process, event, model, step, now)
         stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
@@ -235,19 +237,21 @@ class SchedulerHost(Supervised[Model, Record]):
         return step
 
     def _released(self, command: Command) -> None:
+        """Report a command that the process sends to the watches and oracles, except probes."""
         if not isinstance(command, PROBES):
-            self._watches = [act for act in self._watches if not act(command)]
+            self._watches = [callback for callback in self._watches if not callback(command)]
             self._world.observer.copies.released(command)
             self._world.see(
                 f.Released(process=self.process, command=command, now=self._world.clock.now)
             )
 
     def _saves(self) -> None:
-        if self._claim is not None and self._claims:
-            claim, self._claim = self._claim, None
-            claim()
+        """Run the `before_next_epoch_claim` callback if this save claims an epoch."""
+        if self._before_claim is not None and self._save_claims_epoch:
+            callback, self._before_claim = self._before_claim, None
+            callback()
 
-    def _failed(self, event: Event, error: Exception) -> None:
+    def _raise_violation(self, event: Event, error: Exception) -> None:
         if isinstance(error, Violation | Runaway):
             raise error
         raise Violation(

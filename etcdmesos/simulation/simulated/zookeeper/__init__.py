@@ -1,5 +1,5 @@
-"""A simulated ZooKeeper: znodes, sessions that expire, and what schedulers use it for.
+"""A simulated ZooKeeper: znodes, expiring sessions, the record store and the election.
 
-`tree` is what is stored, `service` the servers, `client` what kazoo is to a process; `record_store`
-and `election` have the manners of `adapters.stores.zookeeper` and `adapters.zookeeper.election`.
+`service` models the servers and `client` models kazoo.  `record_store` behaves like
+`adapters.stores.zookeeper` and `adapters.zookeeper.election`.
 """

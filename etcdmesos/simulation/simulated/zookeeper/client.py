@@ -1,8 +1,8 @@
-"""A process' ZooKeeper client: one session, kept up, and a new one when it expired.
+"""A process's ZooKeeper client, which keeps one session and replaces it when it expires.
 
-What `adapters.zookeeper` makes of kazoo: a request is sent once; without a connection nothing is
-asked, and one whose connection broke, or whose answer is late, was carried out or not.  Several
-requests that belong together are a generator, written as if it could wait for each answer.
+It behaves like kazoo as `adapters.zookeeper` uses it.  A request is sent at most once, and never
+without a connection.  If the connection breaks or the response is late, the outcome is unknown.  A
+sequence of requests is written as a generator that yields each one and receives its response.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ AGAIN_AFTER = 0.5
 
 
 class NotConnected(EtcdMesosError):
-    """There is no connection: nothing was asked."""
+    """There is no connection, so the request was not sent."""
 
 
 class AnswerLost(EtcdMesosError):
-    """Asked, and nobody can tell what became of it."""
+    """The request was sent, but its outcome is unknown."""
 
 
 @frozen
 class Question:
-    """A request, and how long to wait for its answer and, before that, for a connection."""
+    """A request with its timeouts, in seconds."""
 
     request: Request
     seconds: float
@@ -48,13 +48,15 @@ class Question:
 
 
 Steps = Generator[Question, Any, T]
-"""Yields questions and is sent their answers; Refusal, NotConnected and AnswerLost are thrown in.
-What it raises must be an EtcdMesosError."""
+"""A generator that yields calls and receives their responses.
+
+Refusal, NotConnected and AnswerLost are thrown into it.  It may raise only EtcdMesosError.
+"""
 
 
 @define(eq=False)
 class _Asked:
-    """A question on its way; `done` is called once."""
+    """A call in progress.  `done` is called once."""
 
     question: Question
     done: Callable[[Any], None] | None
@@ -71,31 +73,31 @@ class _Asked:
 
 @define(eq=False)
 class Client:
-    """Used once: `start`, then `close` or `abandon`."""
+    """A single-use client: call `start`, and later `close` or `abandon`."""
 
     _service: ZooKeeper
     _channels: Channels
     _clock: ProcessClock
-    _party: str
-    _number: int
+    _endpoint: str
+    _client_id: int
     timeout: float
-    """Seconds without a word after which the servers end the session."""
+    """The session timeout, in seconds."""
     _listeners: list[Callable[[], None]] = field(factory=list)
     _channel: Channel | None = None
     _session: int = 0
-    _up: bool = False
+    _is_connected: bool = False
     _heard_at: float = 0.0
-    _asked: list[_Asked] = field(factory=list)
+    _pending: list[_Asked] = field(factory=list)
 
     @property
     def answer_seconds(self) -> float:
-        """How long a question may take."""
+        """Return the seconds that a request may take."""
         return self.timeout / 2
 
     @property
     def session(self) -> int | None:
-        """The present session, None while there is no connection."""
-        return self._session if self._up else None
+        """Return the current session ID, or None while there is no connection."""
+        return self._session if self._is_connected else None
 
     def listen(self, listener: Callable[[], None]) -> None:
         """Call `listener` when the connection comes or goes, or watched children change."""
@@ -103,36 +105,36 @@ class Client:
 
     def start(self) -> None:
         """Connect, and again whenever the connection is lost."""
-        channel = self._channel = self._channels.open(self._party, ADDRESS[0])
-        channel.client.on_end = lambda: self._clock.run(self._lost, channel)
+        channel = self._channel = self._channels.open(self._endpoint, ADDRESS[0])
+        channel.client.on_end = lambda: self._clock.run(self._on_connection_lost, channel)
         connect = Connect(
             self._session,
-            self._number,
+            self._client_id,
             self.timeout,
             channel.server,
-            lambda: self._clock.run(self._tell),
+            lambda: self._clock.run(self._notify_listeners),
         )
         self._service.network.call(
-            self._party,
+            self._endpoint,
             ADDRESS,
             connect,
-            self._deaf_after,
-            lambda answer: self._clock.run(self._connected, channel, answer),
+            self._read_timeout,
+            lambda answer: self._clock.run(self._on_connect_response, channel, answer),
         )
 
     def run(self, steps: Steps[T], done: Callable[[T | EtcdMesosError], None]) -> None:
-        """Ask one question after the other; `done` gets what comes of it, or what was raised."""
-        self._go_on(steps, done, None)
+        """Run the calls of `steps` in order, and pass its result or its error to `done`."""
+        self._resume(steps, done, None)
 
     def close(self) -> None:
         """End the session, and with it its ephemeral znodes."""
         channel = self._channel
-        if self._up and channel is not None:
+        if self._is_connected and channel is not None:
             channel.client.send(self._service.end_session, self._session, channel.server)
         self.abandon()
 
     def abandon(self) -> None:
-        """The process is gone; what it asked may still be carried out."""
+        """Stop as if the process was killed.  Requests already sent may still be applied."""
         self._clock.end()
         if self._channel is not None:
             self._channel.client.close()
@@ -140,11 +142,12 @@ class Client:
     # Connecting
 
     @property
-    def _deaf_after(self) -> float:
-        """kazoo notices within two thirds of the time-out that nobody answers."""
+    def _read_timeout(self) -> float:
+        """Return the seconds of silence after which kazoo drops the connection."""
         return self.timeout * 2 / 3
 
-    def _connected(self, channel: Channel, answer: Any) -> None:
+    def _on_connect_response(self, channel: Channel, answer: Any) -> None:
+        """Send the waiting calls if `answer` is a session ID, and otherwise connect again."""
         if channel is not self._channel:
             return
         if not isinstance(answer, int):
@@ -153,87 +156,93 @@ class Client:
             channel.client.close()
             self._clock.call_after(0.0 if answer == EXPIRED else AGAIN_AFTER, self.start)
             return
-        self._session, self._up, self._heard_at = answer, True, self._clock.now
-        for asked in tuple(self._asked):
-            self._send(asked)
-        self._tell()
+        self._session = answer
+        self._is_connected = True
+        self._heard_at = self._clock.now
+        for pending in tuple(self._pending):
+            self._send(pending)
+        self._notify_listeners()
 
-    def _lost(self, channel: Channel) -> None:
-        """The connection is gone; everything under way is unknown."""
-        if channel is not self._channel or not self._up:
+    def _on_connection_lost(self, channel: Channel) -> None:
+        """Fail the calls that were already sent with AnswerLost, and reconnect."""
+        if channel is not self._channel or not self._is_connected:
             return
-        self._up = False
+        self._is_connected = False
         channel.client.close()
-        under_way = [asked for asked in self._asked if asked.sent]
-        self._asked = [asked for asked in self._asked if not asked.sent]
-        for asked in under_way:
-            asked.end(AnswerLost("the connection to ZooKeeper was lost"))
-        self._tell()
+        sent_calls = [pending for pending in self._pending if pending.sent]
+        self._pending = [pending for pending in self._pending if not pending.sent]
+        for pending in sent_calls:
+            pending.end(AnswerLost("the connection to ZooKeeper was lost"))
+        self._notify_listeners()
         self._clock.call_after(0.0, self.start)
 
-    def _tell(self) -> None:
+    def _notify_listeners(self) -> None:
         for listener in self._listeners:
             listener()
 
-    # Asking
+    # Requests
 
-    def _go_on(
+    def _resume(
         self, steps: Steps[T], done: Callable[[T | EtcdMesosError], None], answer: Any
     ) -> None:
+        """Resume `steps` with the last response or error, and submit the call that it yields."""
         try:
             raised = isinstance(answer, EtcdMesosError)
-            question = steps.throw(answer) if raised else steps.send(answer)
+            call = steps.throw(answer) if raised else steps.send(answer)
         except StopIteration as end:
             done(end.value)
         except EtcdMesosError as error:
             done(error)
         else:
-            self._ask(question, lambda answer: self._go_on(steps, done, answer))
+            self._submit(call, lambda answer: self._resume(steps, done, answer))
 
-    def _ask(self, question: Question, done: Callable[[Any], None]) -> None:
-        asked = _Asked(question, done)
-        if not self._up and question.wait <= 0.0:
-            asked.end(NotConnected("no connection to ZooKeeper"))
+    def _submit(self, call: Question, done: Callable[[Any], None]) -> None:
+        pending = _Asked(call, done)
+        if not self._is_connected and call.wait <= 0.0:
+            pending.end(NotConnected("no connection to ZooKeeper"))
             return
-        self._asked.append(asked)
-        if self._up:
-            self._send(asked)
+        self._pending.append(pending)
+        if self._is_connected:
+            self._send(pending)
         else:
-            asked.timer = self._clock.call_after(
-                question.wait, self._end, asked, NotConnected("no connection to ZooKeeper")
+            pending.timer = self._clock.call_after(
+                call.wait, self._finish, pending, NotConnected("no connection to ZooKeeper")
             )
 
-    def _send(self, asked: _Asked) -> None:
-        channel, seconds = self._channel, asked.question.seconds
+    def _send(self, pending: _Asked) -> None:
+        channel = self._channel
+        seconds = pending.question.seconds
         assert channel is not None
-        if asked.timer is not None:
-            asked.timer.cancel()
-        asked.sent = True
-        asked.timer = self._clock.call_after(seconds, self._late, asked, channel)
+        if pending.timer is not None:
+            pending.timer.cancel()
+        pending.sent = True
+        pending.timer = self._clock.call_after(seconds, self._on_request_timeout, pending, channel)
         channel.client.send(
             self._service.ask,
             self._session,
             channel.server,
-            asked.question.request,
-            lambda answer: self._clock.run(self._answered, asked, answer),
+            pending.question.request,
+            lambda answer: self._clock.run(self._on_response, pending, answer),
         )
 
-    def _answered(self, asked: _Asked, answer: Any) -> None:
+    def _on_response(self, pending: _Asked, answer: Any) -> None:
         self._heard_at = self._clock.now
-        self._end(asked, answer)
+        self._finish(pending, answer)
 
-    def _end(self, asked: _Asked, answer: Any) -> None:
-        if asked in self._asked:
-            self._asked.remove(asked)
-        asked.end(answer)
+    def _finish(self, pending: _Asked, answer: Any) -> None:
+        if pending in self._pending:
+            self._pending.remove(pending)
+        pending.end(answer)
 
-    def _late(self, asked: _Asked, channel: Channel) -> None:
-        seconds = asked.question.seconds
-        left = max(0.0, self._deaf_after - seconds)
-        self._clock.call_after(left, self._look, channel, self._clock.now - seconds)
-        self._end(asked, AnswerLost(f"no answer from ZooKeeper within {seconds:g} s"))
+    def _on_request_timeout(self, pending: _Asked, channel: Channel) -> None:
+        seconds = pending.question.seconds
+        remaining = max(0.0, self._read_timeout - seconds)
+        self._clock.call_after(
+            remaining, self._disconnect_if_silent, channel, self._clock.now - seconds
+        )
+        self._finish(pending, AnswerLost(f"no answer from ZooKeeper within {seconds:g} s"))
 
-    def _look(self, channel: Channel, since: float) -> None:
-        """Give the connection up if nothing was heard over it since something was asked."""
+    def _disconnect_if_silent(self, channel: Channel, since: float) -> None:
+        """Drop the connection if no response has arrived since the time `since`."""
         if self._heard_at < since:
-            self._lost(channel)
+            self._on_connection_lost(channel)

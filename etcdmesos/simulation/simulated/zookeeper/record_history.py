@@ -1,4 +1,4 @@
-"""Every record that ZooKeeper has held, as its own backups have them, and their restoration."""
+"""The history of the record's znode, so that a fault can restore an old ZooKeeper backup."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ class SavedRecord:
 
 
 class RecordHistory:
-    """Of one world."""
+    """Every version of the record that was written in one simulation."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self.history: list[SavedRecord] = []
-        """Oldest first."""
+        """The saved versions, oldest first."""
 
     def written(self, process: int, path: str, data: bytes | None) -> None:
-        """ZooKeeper has carried out a scheduler's write."""
+        """Remember a scheduler's write to the record's znode, and report it to the observer."""
         world = self._world
         if path != world.record_path:
             return
@@ -47,7 +47,8 @@ class RecordHistory:
 
     def replace(self, saved: SavedRecord | None) -> None:
         """Replace the record with an earlier one, or delete it, while no scheduler runs."""
-        world, znodes = self._world, self._world.zookeeper.tree.znodes
+        world = self._world
+        znodes = world.zookeeper.tree.znodes
         znodes.pop(world.record_path, None)
         if saved is None:
             world.observer.record_replaced(None, 0.0)

@@ -1,6 +1,7 @@
-"""The record in the simulated ZooKeeper, with the manners of `adapters.stores.zookeeper`.
+"""The scheduler's record store and election on the simulated ZooKeeper.
 
-One compare-and-set on the znode's version a save; the framework's id has no znode of its own here.
+As in `adapters.stores.zookeeper`, each save is a compare-and-set on the znode's version.  The
+framework ID has no znode of its own here.
 """
 
 from __future__ import annotations
@@ -50,18 +51,18 @@ T = TypeVar("T")
 
 @define(eq=False)
 class ZooKeeperRecord:
-    """An ErasableStore (`core_host`) on the znode `path`, whose parent is there."""
+    """An ErasableStore (`core_host`) on the znode `path`, whose parent must exist."""
 
     _client: Client
     _path: str
     _seen: Stat | None = None
-    """The record last seen; None: there was none, or nothing was read."""
-    _found: Stat | None = None
-    """What it may archive: the last data that it read or wrote, even if that is unreadable."""
+    """The Stat of the record last read or written, or None if there is none."""
+    _archivable: Stat | None = None
+    """The Stat of the data last read or written, even if undecodable.  Only it may be archived."""
     _closed: bool = False
 
     def load(self, done: Callable[[Record | StoreError | None], None]) -> None:
-        """Read what is stored as of now; waits for a connection if need be."""
+        """Read the current record, waiting for a connection if necessary."""
         self._run(self._load(), done)
 
     def save(self, record: Record, done: Callable[[StoreError | None], None]) -> None:
@@ -73,16 +74,16 @@ class ZooKeeperRecord:
         self._run(self._delete(), done)
 
     def put_aside(self, done: Callable[[str | StoreError], None]) -> None:
-        """Move what is stored to another znode, whose path is the answer."""
+        """Move the stored data to a new znode, and pass that znode's path to `done`."""
         self._run(self._put_aside(), done)
 
     def close(self) -> None:
-        """The process ends in order: its session does."""
+        """Close the store and its session, as on a clean exit."""
         self._closed = True
         self._client.close()
 
     def abandon(self) -> None:
-        """The process was killed."""
+        """Close the store but not its session, as when the process is killed."""
         self._closed = True
         self._client.abandon()
 
@@ -103,7 +104,7 @@ class ZooKeeperRecord:
             return None
         except (AnswerLost, NotConnected) as error:
             raise StoreUnavailable(f"cannot read {self._path}: {error}") from error
-        self._found = znode.stat
+        self._archivable = znode.stat
         record = decode(znode.data)
         self._seen = znode.stat
         return record
@@ -113,36 +114,37 @@ class ZooKeeperRecord:
         create = Create(self._path, data, with_stat=True)
         write = create if seen is None else SetData(self._path, data, seen.version)
         (stat,) = yield from self._commit(seen, write)
-        self._seen = self._found = stat
+        self._seen = self._archivable = stat
 
     def _delete(self) -> Steps[None]:
         seen = self._seen
         if seen is None:
-            if (yield from self._prepare(Exists(self._path))) is not None:
+            if (yield from self._read_before_write(Exists(self._path))) is not None:
                 raise SaveConflict(f"{self._path} is another's")
             return
         yield from self._commit(seen, Delete(self._path, seen.version))
         self._seen = None
 
     def _put_aside(self) -> Steps[str]:
-        yield from self._prepare(Sync())
-        znode = yield from self._prepare(Get(self._path))
-        made, _ = yield from self._commit(
-            self._found or znode.stat,
+        yield from self._read_before_write(Sync())
+        znode = yield from self._read_before_write(Get(self._path))
+        archive_path, _ = yield from self._commit(
+            self._archivable or znode.stat,
             Create(f"{self._path}-", znode.data, sequence=True),
             Delete(self._path, znode.stat.version),
         )
         self._seen = None
-        return str(made)
+        return str(archive_path)
 
-    def _prepare(self, request: Request) -> Steps[Any]:
-        """What comes before a write: whatever fails here, the record was not touched."""
+    def _read_before_write(self, request: Request) -> Steps[Any]:
+        """Run a read that precedes a write.  A failure here leaves the record unchanged."""
         try:
             return (yield self._ask(request))
         except (AnswerLost, NotConnected, NoNode) as error:
             raise StoreUnavailable(f"cannot write {self._path}: {error}") from error
 
     def _commit(self, seen: Stat | None, *writes: Write) -> Steps[tuple[Any, ...]]:
+        """Apply `writes` atomically if the record's znode is still at `seen`."""
         pinned = None if seen is None else (self._path, seen)
         try:
             answers: tuple[Any, ...] = yield self._ask(Transaction(writes, pinned))
@@ -165,20 +167,20 @@ class ZooKeeperRecord:
 
 @define(eq=False)
 class Election:
-    """Takes part from `start` until its process ends."""
+    """A scheduler's participation in the election, from `start` until its process exits."""
 
     _client: Client
     _clock: ProcessClock
     _path: str
-    """The parent of the queue's znodes, which is there."""
+    """The parent of the election znodes, which must exist."""
     _name: str
-    """Who it is; no two processes have one."""
+    """The contender's name, which is unique to this process."""
     _post: Post[Event]
     _rules: rules.Election = field(init=False)
-    _looking: bool = False
-    _again: bool = False
-    """Something has changed during a look."""
-    _next: Timer | None = None
+    _polling: bool = False
+    _poll_again: bool = False
+    """Whether the connection or the contenders changed during the current poll."""
+    _poll_timer: Timer | None = None
 
     def __attrs_post_init__(self) -> None:
         self._rules = rules.Election(
@@ -195,36 +197,40 @@ class Election:
         self._wake()
 
     def _wake(self) -> None:
-        if self._looking:
-            self._again = True
+        """Poll the election now, or right after the poll in progress."""
+        if self._polling:
+            self._poll_again = True
             return
-        self._looking, self._again = True, False
-        if self._next is not None:
-            self._next.cancel()
-        self._client.run(self._look(), self._looked)
+        self._polling = True
+        self._poll_again = False
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+        self._client.run(self._poll(), self._schedule_next_poll)
 
-    def _looked(self, pause: float | EtcdMesosError) -> None:
+    def _schedule_next_poll(self, pause: float | EtcdMesosError) -> None:
         assert isinstance(pause, float)
-        self._looking = False
-        self._next = self._clock.call_after(0.0 if self._again else pause, self._wake)
+        self._polling = False
+        self._poll_timer = self._clock.call_after(0.0 if self._poll_again else pause, self._wake)
 
-    def _look(self) -> Steps[float]:
-        look = self._rules.poll()
+    def _poll(self) -> Steps[float]:
+        """Run one poll of the election rules, and return the seconds until the next."""
+        poll = self._rules.poll()
         try:
-            question = next(look)
+            request = next(poll)
             while True:
                 try:
-                    answer = yield from self._ask(question)
+                    answer = yield from self._ask(request)
                 except EtcdMesosError as error:
-                    question = look.throw(error)
+                    request = poll.throw(error)
                 else:
-                    question = look.send(answer)
+                    request = poll.send(answer)
         except StopIteration as end:
             pause: float = end.value
             return pause
 
-    def _ask(self, question: rules.ElectionRequest) -> Steps[Any]:
-        match question:
+    def _ask(self, request: rules.ElectionRequest) -> Steps[Any]:
+        """Carry out a request of the election rules in ZooKeeper, and return its result."""
+        match request:
             case rules.ListContenders(seconds=seconds):
                 return (yield Question(Children(self._path), seconds))
             case rules.ReadSession(name=name, seconds=seconds):
@@ -237,6 +243,6 @@ class Election:
                     return None
                 return znode.data.decode()
             case rules.JoinQueue():
-                own = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
-                yield Question(Transaction((own,)), self._client.answer_seconds)
+                create = Create(f"{self._path}/{self._name}-", self._name.encode(), True, True)
+                yield Question(Transaction((create,)), self._client.answer_seconds)
                 return None

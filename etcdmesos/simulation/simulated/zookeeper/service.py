@@ -1,9 +1,9 @@
-"""The ZooKeeper servers, taken for one: znodes, sessions, and what is asked over connections.
+"""The ZooKeeper ensemble, modelled as one server with znodes, sessions and connections.
 
-Requests of a session are carried out in order, and none of an old connection after a new one was
-made; a write whose connection breaks was carried out or not.  A session that is not heard of for
-its time-out expires, and its ephemeral znodes with it; while there are no servers, none does.
-Faults set `fate` and `stall` and call what is named after them; everything else is its own.
+A session's requests run in order, and none from an old connection runs after a reconnect.  A write
+whose connection breaks may or may not be applied.  A session that is silent for its timeout expires
+with its ephemeral znodes, but not while the servers are down.  Faults set `fate` and `stall`, or
+call the methods under "Faults".
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ __all__ = [
 
 ADDRESS = ("zookeeper", 2181)
 EXPIRED = "the session has expired"
-"""The answer to a Connect."""
+"""The response to a Connect whose session no longer exists."""
 SECONDS = (0.001, 0.004)
-"""How long a write takes to be durable on a quorum of the servers, between these."""
+"""The range of the time until a write is durable on a quorum of the servers."""
 
 
-# What ZooKeeper can be asked, and what it answers: values.  Nothing is carried out here.
+# Requests and responses
 
 
 @frozen
@@ -40,9 +40,9 @@ class Stat:
 
     version: int
     owner: int
-    """The session whose end is the znode's; 0 for none."""
+    """The session that owns this ephemeral znode, or 0 for a persistent one."""
     created: int = 0
-    """Differs between znodes that had the same path one after the other."""
+    """A creation counter, which distinguishes successive znodes at the same path."""
 
 
 @frozen
@@ -54,7 +54,7 @@ class Znode:
 
 
 class Refusal(EtcdMesosError):
-    """What was asked is impossible, and nothing was done."""
+    """ZooKeeper rejected the request and changed nothing."""
 
 
 class NoNode(Refusal):
@@ -62,54 +62,54 @@ class NoNode(Refusal):
 
 
 class NodeExists(Refusal):
-    """There is one already."""
+    """The znode already exists."""
 
 
 class BadVersion(Refusal):
-    """Somebody else has written it."""
+    """The znode's version is not the expected one."""
 
 
 @frozen
 class Exists:
-    """Ends in a Stat or None."""
+    """A request for a znode's Stat, which is None if the znode does not exist."""
 
     path: str
 
 
 @frozen
 class Get:
-    """Ends in a Znode or NoNode."""
+    """A request for a Znode.  It may fail with NoNode."""
 
     path: str
 
 
 @frozen
 class Children:
-    """Ends in the names of the children, sorted, or NoNode.  Their next change is told."""
+    """A request for the sorted child names, which also sets a watch.  It may fail with NoNode."""
 
     path: str
 
 
 @frozen
 class Sync:
-    """What is read after it is as new as its moment."""
+    """A request after which reads see all earlier writes."""
 
 
 @frozen
 class Create:
-    """Ends in the path, with ten digits at its end if they were asked for."""
+    """A write that creates a znode and returns its path.  `sequence` appends ten digits to it."""
 
     path: str
     data: bytes = b""
     ephemeral: bool = False
     sequence: bool = False
     with_stat: bool = False
-    """It ends in the Stat instead."""
+    """Whether to return the Stat instead of the path."""
 
 
 @frozen
 class SetData:
-    """Ends in the new Stat."""
+    """A write that replaces a znode's data at `version`, and returns the new Stat."""
 
     path: str
     data: bytes
@@ -118,7 +118,7 @@ class SetData:
 
 @frozen
 class Delete:
-    """Ends in None."""
+    """A write that deletes a znode at `version`, and returns None."""
 
     path: str
     version: int
@@ -129,7 +129,7 @@ Write = Create | SetData | Delete
 
 @frozen
 class Transaction:
-    """All of the writes or none.  Ends in a tuple of their answers, or in the first refusal."""
+    """An atomic group of writes.  It returns a tuple of their results, or the first error."""
 
     writes: tuple[Write, ...]
     pinned: tuple[str, Stat] | None = None
@@ -139,28 +139,28 @@ class Transaction:
 Request = Exists | Get | Children | Sync | Transaction
 
 
-# The znodes.  No session lives or ends here.
+# The znodes
 
 SEQUENCE_DIGITS = 10
 
 
 def parent_of(path: str) -> str:
-    """The path one level up; that of the root is ""."""
+    """Return the parent's path.  The root's path is ""."""
     return path.rpartition("/")[0]
 
 
 @define
 class Tree:
-    """All znodes by path.  The root is there."""
+    """All znodes by path, starting with only the root."""
 
     znodes: dict[str, Znode] = field(factory=lambda: {"": Znode(b"", Stat(0, 0))})
-    _made: dict[str, int] = field(factory=dict)
-    """How many children each ever had: the next sequence number."""
+    _next_sequence: dict[str, int] = field(factory=dict)
+    """The number of children ever created under each path, which is its next sequence number."""
 
     def answer(self, request: Request, session: int) -> Any:
-        """The answer to a session's request.  Raises Refusal."""
+        """Execute a session's request and return the result.  Raises Refusal."""
         if isinstance(request, Transaction):
-            return self._all_or_none(request, session)
+            return self._run_transaction(request, session)
         if isinstance(request, Sync):
             return None
         znode = self.znodes.get(request.path)
@@ -174,29 +174,29 @@ class Tree:
         return znode
 
     def children(self, path: str) -> tuple[str, ...]:
-        """Names, sorted."""
+        """Return the names of a znode's children, sorted."""
         return tuple(
             sorted(p.rpartition("/")[2] for p in self.znodes if p and parent_of(p) == path)
         )
 
     def owned_by(self, session: int) -> tuple[str, ...]:
-        """The ephemeral znodes of a session."""
+        """Return the paths of a session's ephemeral znodes."""
         return tuple(path for path, znode in self.znodes.items() if znode.stat.owner == session)
 
     def remove(self, path: str) -> None:
-        """Whatever its version is."""
+        """Delete a znode regardless of its version."""
         del self.znodes[path]
 
-    def _all_or_none(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
+    def _run_transaction(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
         if transaction.pinned is not None:
             path, stat = transaction.pinned
             if self.answer(Exists(path), session) != stat:
                 raise BadVersion(path)
-        before, made = dict(self.znodes), dict(self._made)
+        old_znodes, old_sequences = dict(self.znodes), dict(self._next_sequence)
         try:
             return tuple(self._write(write, session) for write in transaction.writes)
         except (NoNode, NodeExists, BadVersion):
-            self.znodes, self._made = before, made
+            self.znodes, self._next_sequence = old_znodes, old_sequences
             raise
 
     def _write(self, write: Write, session: int) -> Any:
@@ -220,11 +220,11 @@ class Tree:
         parent = parent_of(write.path)
         if parent not in self.znodes:
             raise NoNode(parent)
-        number = self._made.get(parent, 0)
+        number = self._next_sequence.get(parent, 0)
         path = f"{write.path}{number:0{SEQUENCE_DIGITS}}" if write.sequence else write.path
         if path in self.znodes:
             raise NodeExists(path)
-        self._made[parent] = number + 1
+        self._next_sequence[parent] = number + 1
         self.znodes[path] = Znode(write.data, Stat(0, session if write.ephemeral else 0, number))
         return path
 
@@ -234,16 +234,16 @@ class Tree:
 
 @frozen
 class Connect:
-    """A client wants to go on with its session, or, with 0, to begin one."""
+    """A request to resume `session`, or to start a new session if that is 0."""
 
     session: int
     client: int
-    """A number for whoever it is."""
+    """The number that identifies the client's process."""
     timeout: float
     end: End
     """The server's end of the connection."""
     changed: Callable[[], None]
-    """Called at the client when the children it asked for have changed."""
+    """The client's callback for a change of the children that it watches."""
 
 
 @define(eq=False)
@@ -259,57 +259,57 @@ class _Session:
 
 @define(eq=False)
 class ZooKeeper:
-    """All servers."""
+    """The whole ensemble."""
 
     network: Network
     random: Random
     on_written: Callable[[int, str, bytes | None], None]
-    """Told of every durable write of a client: its number, the path, what it holds now."""
+    """The callback for every durable write.  It gets the client, the path and the new data."""
     fate: Callable[[], tuple[bool, bool]] | None = None
-    """Drawn for each write: (carried out, answered); the connection breaks unless both."""
+    """A function that draws (applied, answered) per write.  Unless both, the connection breaks."""
     stall: float = 0.0
-    """Every request takes this much longer."""
+    """The extra seconds that every request takes."""
     available: bool = True
     tree: Tree = field(factory=Tree)
     _sessions: dict[int, _Session] = field(factory=dict)
-    _begun: int = 0
-    _watched: dict[str, dict[int, None]] = field(factory=dict)
-    """By path, the sessions that are to be told when its children change."""
+    _last_session_id: int = 0
+    _child_watches: dict[str, dict[int, None]] = field(factory=dict)
+    """The sessions that watch each path's children."""
 
     def __attrs_post_init__(self) -> None:
-        party, port = ADDRESS
-        self.network.add_party(party)
-        self.network.listen(party, port, self)
+        endpoint, port = ADDRESS
+        self.network.add_party(endpoint)
+        self.network.listen(endpoint, port, self)
 
     # Faults
 
     def go_away(self) -> None:
-        """No server answers."""
+        """Make the ensemble unavailable, and close all connections."""
         self.available = False
         for session in self._sessions.values():
             session.connection.close()
 
     def come_back(self) -> None:
-        """They answer again; every session has its time-out to be heard of."""
+        """Make the ensemble available, and give every session a full timeout to reconnect."""
         self.available = True
         for session in self._sessions.values():
             session.heard = self.network.clock.now
 
     def expire_sessions_of(self, client: int) -> None:
-        """End them now: the servers' clocks run faster than the client's."""
+        """Expire a client's sessions now, as if the servers' clocks ran faster than its own."""
         for session in tuple(self._sessions.values()):
             if session.client == client:
                 self._expire(session)
 
     def expire_all_sessions(self) -> None:
-        """The servers start with other data, which has none of the sessions."""
+        """Expire all sessions, as when the servers restart from other data."""
         for session in tuple(self._sessions.values()):
             self._expire(session)
 
     # Connections
 
     def receive(self, request: Connect, exchange: Exchange) -> None:
-        """A connection was made."""
+        """Accept a connection, and start or resume its session."""
         if not self.available:
             exchange.reply(CallFailure.REFUSED)
             return
@@ -319,100 +319,117 @@ class ZooKeeper:
             return
         now = self.network.clock.now
         if session is None:
-            self._begun += 1
+            self._last_session_id += 1
             session = _Session(
-                self._begun, request.client, request.timeout, request.end, request.changed, now
+                self._last_session_id,
+                request.client,
+                request.timeout,
+                request.end,
+                request.changed,
+                now,
             )
             self._sessions[session.number] = session
-            self.network.clock.call_after(request.timeout, self._look_after, session)
+            self.network.clock.call_after(request.timeout, self._expire_if_silent, session)
         elif session.connection is not request.end:
             session.connection.close()
-        session.connection, session.changed, session.heard = request.end, request.changed, now
+        session.connection = request.end
+        session.changed = request.changed
+        session.heard = now
         exchange.reply(session.number)
 
-    def ask(self, number: int, end: End, request: Request, done: Callable[[Any], None]) -> None:
-        """A request has arrived over a connection; `done` is called at its other end."""
-        session = self._session_at(number, end)
+    def ask(
+        self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
+    ) -> None:
+        """Queue a request behind the session's earlier ones.  `done` is called at the client."""
+        session = self._connected_session(session_id, connection)
         if session is None:
             return
         now = self.network.clock.now
         session.heard = now
         seconds = self.stall
         if isinstance(request, Transaction):
-            least, most = SECONDS
-            seconds += least + (most - least) * self.random.random()
+            minimum, maximum = SECONDS
+            seconds += minimum + (maximum - minimum) * self.random.random()
         session.busy_until = max(session.busy_until, now + seconds)
-        self.network.clock.call_at(session.busy_until, self._carry_out, number, end, request, done)
+        self.network.clock.call_at(
+            session.busy_until, self._carry_out, session_id, connection, request, done
+        )
 
-    def end_session(self, number: int, end: End) -> None:
-        """The client gives it up."""
-        session = self._session_at(number, end)
+    def end_session(self, session_id: int, connection: End) -> None:
+        """Close a session at its client's request."""
+        session = self._connected_session(session_id, connection)
         if session is not None:
             self._expire(session)
 
-    def _session_at(self, number: int, end: End) -> _Session | None:
-        """The session, if this is its connection and there are servers."""
-        session = self._sessions.get(number)
-        here = session is not None and session.connection is end and not end.closed
-        return session if here and self.available else None
+    def _connected_session(self, session_id: int, connection: End) -> _Session | None:
+        """Return the session if `connection` is its open connection and the servers are up."""
+        session = self._sessions.get(session_id)
+        connected = (
+            session is not None and session.connection is connection and not connection.closed
+        )
+        return session if connected and self.available else None
 
-    def _look_after(self, session: _Session) -> None:
-        """Let a session expire when it was not heard of for its time-out."""
+    def _expire_if_silent(self, session: _Session) -> None:
+        """Expire a session that has been silent for its timeout, or check again later."""
         if session.number not in self._sessions:
             return
         clock = self.network.clock
         due = session.heard + session.timeout
         if due > clock.now or not self.available:
-            clock.call_at(max(due, clock.now + session.timeout / 2), self._look_after, session)
-        # One without ephemeral znodes may as well stay: nobody can tell.
+            clock.call_at(
+                max(due, clock.now + session.timeout / 2), self._expire_if_silent, session
+            )
+        # A session without ephemeral znodes may stay, because other clients cannot see it.
         elif self.tree.owned_by(session.number):
             self._expire(session)
         else:
-            clock.call_after(session.timeout, self._look_after, session)
+            clock.call_after(session.timeout, self._expire_if_silent, session)
 
     def _expire(self, session: _Session) -> None:
         del self._sessions[session.number]
         session.connection.close()
         for path in self.tree.owned_by(session.number):
             self.tree.remove(path)
-            self._tell(parent_of(path))
+            self._fire_child_watches(parent_of(path))
 
     # Requests
 
     def _carry_out(
-        self, number: int, end: End, request: Request, done: Callable[[Any], None]
+        self, session_id: int, connection: End, request: Request, done: Callable[[Any], None]
     ) -> None:
-        session = self._session_at(number, end)
+        """Execute a request and respond, unless `fate` loses the write or its response."""
+        session = self._connected_session(session_id, connection)
         if session is None:
             return
         carried_out = answered = True
         if isinstance(request, Transaction) and self.fate is not None:
             carried_out, answered = self.fate()
-        answer = self._answer(session, request) if carried_out else None
+        answer = self._execute(session, request) if carried_out else None
         if carried_out and answered:
-            end.send(done, answer)
+            connection.send(done, answer)
         else:
-            end.close()
+            connection.close()
 
-    def _answer(self, session: _Session, request: Request) -> Any:
+    def _execute(self, session: _Session, request: Request) -> Any:
+        """Execute a request, set or fire watches, and return the result or the Refusal."""
         try:
             answer = self.tree.answer(request, session.number)
         except Refusal as refusal:
             return refusal
         if isinstance(request, Children):
-            self._watched.setdefault(request.path, {})[session.number] = None
+            self._child_watches.setdefault(request.path, {})[session.number] = None
         elif isinstance(request, Transaction):
             for write, result in zip(request.writes, answer, strict=True):
                 path = result if isinstance(result, str) else write.path
                 znode = self.tree.znodes.get(path)
                 if not isinstance(write, SetData):
-                    self._tell(parent_of(path))
+                    self._fire_child_watches(parent_of(path))
                 self.on_written(session.client, path, None if znode is None else znode.data)
         return answer
 
-    def _tell(self, path: str) -> None:
-        """The children of a znode have changed: everybody who wanted to know is told, once."""
-        for number in self._watched.pop(path, ()):
-            session = self._sessions.get(number)
+    def _fire_child_watches(self, path: str) -> None:
+        """Notify the sessions that watch the children of `path`.  A watch fires only once."""
+        for session_id in self._child_watches.pop(path, ()):
+            session = self._sessions.get(session_id)
             if session is not None:
                 session.connection.send(session.changed)
