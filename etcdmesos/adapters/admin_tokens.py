@@ -16,29 +16,31 @@ from etcdmesos.adapters.secret_file import COMMENT, SecretFile, read_secret
 from etcdmesos.errors import BadUsage
 
 SHORTEST = 16
-"""Characters; a shorter token can be guessed."""
+"""The minimum number of characters, because a shorter token can be guessed."""
 
 
 def read_token(flag: str, path: str) -> str:
-    """The token in the file `path`.  Raises BadUsage, naming `flag`; its text holds no token."""
+    """Read a token from the file `path`.  Raises BadUsage, which names `flag` but no token."""
     advice = "it must contain a token from the schedulers' -admin-token-file"
     return checked_token(read_secret(flag, path, advice), f"-{flag}={path}")
 
 
 def read_tokens(flag: str, path: str) -> dict[str, str]:
-    """The tokens in the file `path` by operator name: lines of `name:token`, or one
-    token without a name, which is "" then.  Raises BadUsage, as `read_token` does."""
+    """Return the tokens in the file `path`, by operator name.  Raises BadUsage.
+
+    The file has lines of `name:token`, or a single bare token, whose name is "".
+    """
     advice = f"create it with (umask 077; openssl rand -hex 32 >{path})"
     lines = [line.strip() for line in read_secret(flag, path, advice).split("\n") if line.strip()]
     tokens = dict[str, str]()
     for line in lines:
         name, _, token = line.partition(":")
-        named = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
+        has_name = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
         if _COMMENTED_NAME.fullmatch(name) and len(token) >= SHORTEST:
             raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
-        if len(lines) == 1 and not named:
+        if len(lines) == 1 and not has_name:
             return {"": checked_token(line, f"-{flag}={path}")}
-        if not named or name in tokens:
+        if not has_name or name in tokens:
             raise BadUsage(
                 f"-{flag}={path}: each line must be name:token, with a unique name and a token of "
                 f"at least {SHORTEST} characters"
@@ -48,15 +50,18 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
 
 
 class TokenFile(SecretFile[dict[str, str]], Mapping[str, str]):
-    """The tokens that are in the file now, so that a removed token is refused at once."""
+    """A live view of the token file, so that a removed token is rejected at once."""
 
     def __init__(self, flag: str, path: str) -> None:
-        """Raises BadUsage as `read_tokens` does."""
+        """Read the file for the first time.  Raises BadUsage if it is invalid."""
         super().__init__(flag, path, partial(read_tokens, flag, path))
 
     def _fallback(self, last_valid: dict[str, str]) -> dict[str, str]:
-        """The tokens whose lines are still there: a mistake in one line locks no other operator
-        out, and does not keep a removed token valid."""
+        """Return the previously valid tokens whose lines are still in the now invalid file.
+
+        A mistake in one line thus neither locks out other operators nor keeps a removed token
+        valid.
+        """
         try:
             text = self._reread(partial(read_secret, self._flag, str(self._path)))
         except BadUsage:
@@ -69,7 +74,7 @@ class TokenFile(SecretFile[dict[str, str]], Mapping[str, str]):
         }
 
     def items(self) -> ItemsView[str, str]:
-        """From one reading of the file."""
+        """Return all names and tokens from a single read of the file."""
         return self.current().items()
 
     def __iter__(self) -> Iterator[str]:
@@ -89,7 +94,7 @@ _COMMENTED_NAME = re.compile(rf"{COMMENT}+\s*{_NAME.pattern}")
 
 
 def checked_token(text: str, origin: str) -> str:
-    """`text`, if it can be a token.  Raises BadUsage, naming `origin`."""
+    """Return the stripped `text` if it is a valid token, or raise BadUsage naming `origin`."""
     token = text.strip()
     if "\n" in token:
         raise BadUsage(f"{origin}: contains several lines: use a file with only your own token")

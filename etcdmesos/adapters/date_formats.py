@@ -10,7 +10,9 @@ import time
 
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAY = r"(?:(?:mon|tue|wed|thu|fri|sat|sun),? )?"
-_YEAR, _MONTH, _DAY = r"(?P<year>\d{4})", f"(?P<month>{'|'.join(_MONTHS)})", r"(?P<day>\d\d?)"
+_YEAR = r"(?P<year>\d{4})"
+_MONTH = f"(?P<month>{'|'.join(_MONTHS)})"
+_DAY = r"(?P<day>\d\d?)"
 _SECOND = r"(?P<second>\d\d(?:[.,]\d+)?)"
 _CLOCK = rf"(?P<hour>\d\d?):(?P<minute>\d\d)(?::{_SECOND})?(?: ?(?P<half>[ap]m))?"
 _ZONE = r"(?: ?(?P<zone>[a-z]{1,5}|[+-][\d:]+))?"
@@ -41,16 +43,17 @@ def standard_form(text: str, *, local: bool) -> str:
     month, hour = match["month"].lower(), int(match["hour"])
     if month in _MONTHS:
         month = f"{_MONTHS.index(month) + 1:02}"
-    if half := match.groupdict().get("half"):
+    if am_pm := match.groupdict().get("half"):
         if not 1 <= hour <= 12:
             return ""
-        hour = hour % 12 + (12 if half.lower() == "pm" else 0)
+        hour = hour % 12 + (12 if am_pm.lower() == "pm" else 0)
     clock = f"{hour:02}:{match['minute']}:{match['second'] or '00'}"
-    zone = _zone((match["zone"] or "").upper(), local=local)
+    zone = _resolve_zone((match["zone"] or "").upper(), local=local)
     return f"{match['year']}-{month}-{int(match['day']):02} {clock} {zone}".strip()
 
 
-def _zone(name: str, *, local: bool) -> str:
+def _resolve_zone(name: str, *, local: bool) -> str:
+    """Convert a local zone abbreviation to its offset.  Return UTC and offsets unchanged."""
     if not name.isalpha() or name in ("Z", "UTC", "GMT"):
         return name
     # Abbreviations are not unique: CST is used in both Chicago and Shanghai.
@@ -58,6 +61,6 @@ def _zone(name: str, *, local: bool) -> str:
         raise ValueError(
             f"the time zone {name} is unknown here: use UTC, or an offset as in +01:00"
         )
-    west = time.timezone if name == time.tzname[0] else time.altzone
-    hours, minutes = divmod(abs(west) // 60, 60)
-    return f"{'-' if west > 0 else '+'}{hours:02}:{minutes:02}"
+    seconds_west = time.timezone if name == time.tzname[0] else time.altzone
+    hours, minutes = divmod(abs(seconds_west) // 60, 60)
+    return f"{'-' if seconds_west > 0 else '+'}{hours:02}:{minutes:02}"

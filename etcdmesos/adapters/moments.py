@@ -1,4 +1,4 @@
-"""Reads a moment as people type it: a revision, a time, a time before now, or `end`."""
+"""Parses a point in time from the command line: a revision, a time, a relative time or `end`."""
 
 from __future__ import annotations
 
@@ -33,27 +33,29 @@ _LARGEST_REVISION = 2**63 - 1
 
 @frozen(kw_only=True)
 class Typed:
-    """A moment, and how it was understood."""
+    """A parsed moment, with an explanation for the user."""
 
     moment: Moment
     meaning: str = ""
-    """For a time: a sentence with the time zone and the time in UTC."""
+    """A sentence with the assumed time zone and the time in UTC.  Empty for a revision or `end`."""
 
     @property
     def exact(self) -> str:
-        """Text that means this moment on every machine, and at any later time."""
+        """Return text that denotes this moment in every time zone, and at any later time."""
         if self.moment.revision:
             return str(self.moment.revision)
         return units.iso_ms(self.moment.time) if self.moment.time else "end"
 
 
 class UnknownForm(ValueError):
-    """A text has none of the forms of a moment."""
+    """The text matches none of the supported formats."""
 
 
 class ClockChange(ValueError):
-    """A local time without a date was skipped or repeated when the clocks last changed.  On another
-    day the same text is valid."""
+    """A local time without a date was skipped or repeated by a daylight saving change.
+
+    The same text is valid on other days.
+    """
 
     def __init__(self, text: str, near: Moment) -> None:
         super().__init__(text)
@@ -61,8 +63,10 @@ class ClockChange(ValueError):
 
 
 def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -> Typed:
-    """The moment that `text` means at the Unix time `now`.  A time without a zone is in `zone`, by
-    default this machine's.  Raises ValueError."""
+    """Parse `text` as a revision or a time, relative to the Unix time `now`.  Raises ValueError.
+
+    A time without a zone is in `zone`, by default this machine's.
+    """
     text = text.strip()
     now = time.time() if now is None else now  # noqa: TID251
     if text.lower() == "end":
@@ -71,13 +75,15 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
         if len(text) > 19 or not 0 < int(text) <= _LARGEST_REVISION:
             raise ValueError(f"there is no revision {text:.40}: the first one is 1")
         return Typed(moment=Moment(revision=int(text)))
-    if (match := _AGO.fullmatch(text)) and (seconds := _duration(match[1] or match[2])) is not None:
-        return _typed(f"-{match[1] or match[2]}", now - seconds, "before now")
+    if (match := _AGO.fullmatch(text)) and (
+        seconds := _parse_duration(match[1] or match[2])
+    ) is not None:
+        return _from_unix_time(f"-{match[1] or match[2]}", now - seconds, "before now")
     if match := _UNIX_TIME.fullmatch(text):
-        return _typed(text, float(match[1]), "as a Unix time")
+        return _from_unix_time(text, float(match[1]), "as a Unix time")
     if match := _TIME.fullmatch(text) or _TIME.fullmatch(standard_form(text, local=zone is None)):
-        return _clock_time(match, now, zone)
-    if _duration(text) is not None:
+        return _from_clock_time(match, now, zone)
+    if _parse_duration(text) is not None:
         raise ValueError(f"'{text:.40}' is a duration: for a time in the past, write -{text:.40}")
     if _DATE.fullmatch(text):
         raise ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
@@ -85,15 +91,18 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
 
 
 def bound(text: str, *, now: float | None = None) -> Typed:
-    """One end of a period: like `moment`, but 1h means an hour ago, and a date its midnight."""
+    """Parse one end of a time range.  Unlike `parse_moment`, accept a bare duration or date.
+
+    1h means an hour ago, and a date means the start of that day.
+    """
     text = text.strip()
     if _DATE.fullmatch(text):
         text += " 00:00"
-    return moment(text if _duration(text) is None else f"-{text}", now=now)
+    return moment(text if _parse_duration(text) is None else f"-{text}", now=now)
 
 
 def start_time(text: str) -> float:
-    """Return the Unix time of a `bound` where there are no revisions.  Raises ValueError.
+    """Parse the start of a time range as a Unix time, never as a revision.  Raises ValueError.
 
     A plain number means seconds before now.  A duration of 0 means no limit, and returns 0.
     """
@@ -106,76 +115,85 @@ def start_time(text: str) -> float:
     raise UnknownForm(f"'{text:.60}' is not a time: use 2h, 14:02, 2026-12-24 or @UNIXTIME")
 
 
-def _duration(text: str) -> float | None:
-    """Seconds, if `text` is a duration with a unit.  A number alone might count revisions."""
+def _parse_duration(text: str) -> float | None:
+    """Return the seconds of a duration with a unit, or None.  A bare number may be a revision."""
     try:
         return units.seconds(text) if text[-1:].isalpha() else None
     except ValueError:
         return None
 
 
-def _typed(text: str, unix_time: float, how: str) -> Typed:
+def _from_unix_time(text: str, unix_time: float, interpretation: str) -> Typed:
+    """Check the range of `unix_time`, and return it with a sentence on how `text` was read."""
     unix_time = round(unix_time, 3)
     if not 0 < unix_time < units.YEAR_10000:
         raise ValueError(f"'{text:.60}' is not between the years 1970 and 9999")
-    at = Moment(time=unix_time)
-    shown = text.removeprefix("-")
-    return Typed(moment=at, meaning=f"{shown} {how} is {at} (UTC)")
+    parsed = Moment(time=unix_time)
+    display_text = text.removeprefix("-")
+    return Typed(moment=parsed, meaning=f"{display_text} {interpretation} is {parsed} (UTC)")
 
 
-def _clock_time(match: re.Match[str], now: float, assumed: tzinfo | None) -> Typed:
+def _from_clock_time(match: re.Match[str], now: float, default_zone: tzinfo | None) -> Typed:
+    """Convert a match of _TIME.  A time without a date means its most recent occurrence.
+
+    Raises ValueError, also if a daylight saving change skipped or repeated that time.
+    """
     text = match[0]
     try:
-        zone = _zone(match["zone"]) if match["zone"] else assumed
-        day = datetime.fromtimestamp(now, zone)
-        wall = (datetime.fromisoformat(match["date"]) if match["date"] else day).replace(
+        zone = _parse_zone(match["zone"]) if match["zone"] else default_zone
+        today = datetime.fromtimestamp(now, zone)
+        wall = (datetime.fromisoformat(match["date"]) if match["date"] else today).replace(
             hour=int(match["hour"]),
             minute=int(match["minute"]),
             second=int(match["second"] or 0),
             microsecond=1000 * int((match["fraction"] or "")[:3].ljust(3, "0")),
             tzinfo=zone,
         )
-        if not match["date"] and min(_readings(wall)) > now:
+        if not match["date"] and min(_possible_unix_times(wall)) > now:
             wall -= timedelta(days=1)
-        first, second = _readings(wall)
+        first, second = _possible_unix_times(wall)
         local = datetime.fromtimestamp(first, UTC).astimezone(zone)
     except (ValueError, OverflowError, OSError) as error:
         raise ValueError(f"'{text:.60}' is not a valid time: {error}") from None
     if first != second:
-        problem = _unclear(text, first, second, zone)
+        problem = _clock_change_message(text, first, second, zone)
         raise ValueError(problem) if match["date"] else ClockChange(problem, Moment(time=first))
     if match["zone"]:
-        return _typed(text, first, f"(time zone {_offset(local)})")
-    whose = "this machine's time zone" if zone is None else "the time zone"
-    name = "UTC" if local.tzname() == "UTC" else f"{local.tzname()}, {_offset(local)}"
-    return _typed(text, first, f"in {whose} ({name})")
+        return _from_unix_time(text, first, f"(time zone {_format_offset(local)})")
+    zone_source = "this machine's time zone" if zone is None else "the time zone"
+    name = "UTC" if local.tzname() == "UTC" else f"{local.tzname()}, {_format_offset(local)}"
+    return _from_unix_time(text, first, f"in {zone_source} ({name})")
 
 
-def _zone(text: str) -> tzinfo:
+def _parse_zone(text: str) -> tzinfo:
     if (offset := _OFFSET.search(text)) is None:
         return UTC
-    size = timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0))
-    if size >= timedelta(days=1):
+    magnitude = timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0))
+    if magnitude >= timedelta(days=1):
         raise ValueError("its offset is too large")
-    return timezone(-size if offset[1] == "-" else size)
+    return timezone(-magnitude if offset[1] == "-" else magnitude)
 
 
-def _readings(wall: datetime) -> tuple[float, float]:
-    """The Unix times by the offsets before and after a change of the clocks.  They are equal unless
-    `wall` was repeated (the first is earlier) or skipped (the first is later)."""
+def _possible_unix_times(wall: datetime) -> tuple[float, float]:
+    """Return the Unix times of `wall` with the offsets before and after a daylight saving change.
+
+    They are equal unless `wall` was repeated (the first is earlier) or skipped (the first is
+    later).
+    """
     return wall.replace(fold=0).timestamp(), wall.replace(fold=1).timestamp()
 
 
-def _unclear(text: str, first: float, second: float, zone: tzinfo | None) -> str:
-    what = "occurs twice" if first < second else "does not exist"
-    one, other = (
-        _offset(datetime.fromtimestamp(at, UTC).astimezone(zone)) for at in sorted((first, second))
+def _clock_change_message(text: str, first: float, second: float, zone: tzinfo | None) -> str:
+    problem = "occurs twice" if first < second else "does not exist"
+    offset_before, offset_after = (
+        _format_offset(datetime.fromtimestamp(at, UTC).astimezone(zone))
+        for at in sorted((first, second))
     )
     return (
-        f"'{text}' {what} in this machine's time zone because of a clock change: add the offset "
-        f"{one} or {other}"
+        f"'{text}' {problem} in this machine's time zone because of a clock change: add the offset "
+        f"{offset_before} or {offset_after}"
     )
 
 
-def _offset(local: datetime) -> str:
+def _format_offset(local: datetime) -> str:
     return f"{local:%z}"[:3] + ":" + f"{local:%z}"[3:5]

@@ -1,4 +1,4 @@
-"""Reading secrets: they come in files, never in arguments, and no error shows their content."""
+"""Reads secrets from files.  They are never passed as arguments, and no error shows them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ COMMENT = "#"
 
 
 def read_secret(flag: str, path: str, advice: str = "") -> str:
-    """The content of a secret file, without comments and surrounding space.
+    """Return the content of a secret file, without comments and surrounding whitespace.
 
     `advice` says how to create a missing file.  Raises BadUsage, also for an empty file, which
     would silently turn authentication off.
@@ -37,7 +37,7 @@ def read_secret(flag: str, path: str, advice: str = "") -> str:
     if not text:
         raise BadUsage(f"-{flag}={path}: is empty")
     if "\n" not in text:
-        return text  # a secret may begin with the sign of a comment
+        return text  # a single line is the secret, even if it starts with "#"
     lines = [line for line in text.split("\n") if not line.lstrip().startswith(COMMENT)]
     if not "".join(lines).strip():
         raise BadUsage(f"-{flag}={path}: every line in it is a comment ({COMMENT})")
@@ -45,7 +45,7 @@ def read_secret(flag: str, path: str, advice: str = "") -> str:
 
 
 def read_user(flag: str, path: str) -> tuple[str, str]:
-    """Name and password out of a file that holds `user:password`.  Raises BadUsage."""
+    """Return the user and password from a file with `user:password`.  Raises BadUsage."""
     user, colon, password = read_secret(flag, path).partition(":")
     if not (user and colon and password) or "\n" in password or user.startswith(COMMENT):
         raise BadUsage(f"-{flag}={path}: must contain user:password on one line")
@@ -53,8 +53,10 @@ def read_user(flag: str, path: str) -> tuple[str, str]:
 
 
 def read_secret_of(principal: str, flag: str, path: str) -> str:
-    """The secret of a principal of Mesos, also out of the files that Mesos' own programs take for
-    theirs: `principal secret`, or JSON.  Raises BadUsage."""
+    """Return the secret of a Mesos principal from the file `path`.  Raises BadUsage.
+
+    The file holds the bare secret, or uses a Mesos credentials format: `principal secret`, or JSON.
+    """
     text = read_secret(flag, path)
     words = text.split()
     if len(words) == 2 and words[0] == principal:
@@ -85,14 +87,16 @@ class SecretFile(Generic[T]):
     """
 
     def __init__(self, flag: str, path: str, read: Callable[[], T]) -> None:
-        """Raises BadUsage if `read` does.  Later, a failure is only logged."""
-        self._flag, self._path, self._read = flag, Path(path), read
+        """Read the secret with `read`.  This first read raises BadUsage; later ones only log it."""
+        self._flag = flag
+        self._path = Path(path)
+        self._read = read
         self._last_valid = read()
         self._is_pipe = not self._path.is_file()
         self._problem = ""
 
     def current(self) -> T:
-        """What the file holds now, or `_fallback` while it is unreadable or invalid."""
+        """Return the current secret, or `_fallback` while the file is unreadable or invalid."""
         if self._is_pipe:
             return self._last_valid
         try:
@@ -111,4 +115,5 @@ class SecretFile(Generic[T]):
         return read()
 
     def _fallback(self, last_valid: T) -> T:
+        """Return the value to use while the file is invalid.  Subclasses may restrict it."""
         return last_valid

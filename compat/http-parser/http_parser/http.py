@@ -23,7 +23,7 @@ _REQUEST = h11.Request(method="POST", target="/", headers=[("Host", "mesos")])
 
 
 class ParseErrno(enum.IntEnum):
-    """What :meth:`HttpParser.get_errno` answers; 0 means no error, as in the compiled parser."""
+    """The result of :meth:`HttpParser.get_errno`.  0 means no error, as in the compiled parser."""
 
     OK = 0
     MALFORMED = 1
@@ -31,10 +31,9 @@ class ParseErrno(enum.IntEnum):
 
 
 class HttpParser:
-    """Reads one HTTP/1.x response.
+    """Parses one HTTP/1.x response, which is fed to :meth:`execute`.
 
-    Feed it with :meth:`execute`; then ask.  No method raises on bad input: a malformed response
-    shows in the number :meth:`execute` returns and in :meth:`get_errno`.
+    No method raises on bad input.  The results of :meth:`execute` and :meth:`get_errno` report it.
     """
 
     def __init__(self) -> None:
@@ -47,11 +46,11 @@ class HttpParser:
         self._errno = ParseErrno.OK
 
     def execute(self, data: bytes, length: int) -> int:
-        """Take in the first ``length`` bytes of ``data``; empty data says the peer has closed.
+        """Parse the first ``length`` bytes of ``data``.  Empty data means that the peer has closed.
 
-        Returns ``length`` if they were accepted, any other number if the response is malformed or
-        ended too early.  Bytes after the end of the response are accepted and dropped: nobody
-        asked for a second one, and pymesos would end its whole driver over them.
+        Returns ``length`` on success, and another number if the response is malformed or truncated.
+        Bytes after the end of the response are ignored, because an error would stop the whole
+        pymesos driver.
         """
         if self._errno is not ParseErrno.OK:
             return 0 if length else 1
@@ -59,40 +58,40 @@ class HttpParser:
             return length
         try:
             self._connection.receive_data(data[:length])
-            self._take_events()
+            self._process_events()
         except h11.RemoteProtocolError as error:
             self._errno = ParseErrno.MALFORMED if length else ParseErrno.UNEXPECTED_END
-            # pymesos prints only the number, so the reason is said here.
+            # pymesos reports only the error number, so log the reason here.
             _log.warning("unreadable HTTP response: %s", error)
             return 0 if length else 1
         return length
 
-    def _take_events(self) -> None:
+    def _process_events(self) -> None:
         while not self._complete:
             event = self._connection.next_event()
             match event:
                 case h11.Response():
                     self._response = event
                 case h11.Data():
-                    # h11 hands out a view type at times; the callers slice and match bytes.
+                    # h11 may return another buffer type, but the callers need bytes.
                     self._body.append(bytes(event.data))
                 case h11.EndOfMessage():
                     self._complete = True
                 case h11.InformationalResponse():
-                    continue  # 100 Continue and its like: the real response is still to come
+                    continue  # a 1xx status precedes the real response
                 case _:
                     return
 
     def is_headers_complete(self) -> bool:
-        """Whether status line and headers have been read."""
+        """Return whether the status line and headers have been read."""
         return self._response is not None
 
     def get_status_code(self) -> int:
-        """The response's status code; 0 while it is not known."""
+        """Return the status code, or 0 until the headers are complete."""
         return 0 if self._response is None else self._response.status_code
 
     def get_headers(self) -> dict[str, str]:
-        """The headers by the names the peer gave them; a repeated one is joined with commas.
+        """Return the headers with their original names.  Repeated values are joined with commas.
 
         Names that differ only in case are one header, under the name seen first.
         """
@@ -108,7 +107,7 @@ class HttpParser:
         return joined
 
     def is_chunked(self) -> bool:
-        """Whether the body comes in chunks, as every Mesos event stream does."""
+        """Return whether the body is chunked, as every Mesos event stream is."""
         if self._response is None:
             return False
         return (b"transfer-encoding", b"chunked") in [
@@ -116,19 +115,19 @@ class HttpParser:
         ]
 
     def is_partial_body(self) -> bool:
-        """Whether there are body bytes that :meth:`recv_body` has not handed out yet."""
+        """Return whether there are body bytes that :meth:`recv_body` has not returned yet."""
         return bool(self._body)
 
     def recv_body(self) -> bytes:
-        """The body bytes that came in since the last call, without the chunks' framing."""
+        """Return the body bytes received since the last call, without the chunk framing."""
         body = b"".join(self._body)
         self._body.clear()
         return body
 
     def is_message_complete(self) -> bool:
-        """Whether the response has been read to its end."""
+        """Return whether the whole response has been read."""
         return self._complete
 
     def get_errno(self) -> int:
-        """0, or a :class:`ParseErrno` saying why :meth:`execute` refused its input."""
+        """Return 0, or a :class:`ParseErrno` that says why :meth:`execute` rejected its input."""
         return self._errno

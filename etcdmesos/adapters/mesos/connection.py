@@ -1,9 +1,9 @@
 """One attempt to subscribe at a Mesos master, and the calls made under that subscription.
 
-Built on pymesos' driver: its calls, its dispatch of events, its thread that is woken by a pipe.
-Overridden is what would hurt in production: no TEARDOWN but on a Teardown command, no reconnecting
-by itself, a heartbeat deadline, no exception that ends the process, no call outside its
-subscription.  No decision belongs here, and no queue: ordering calls is `scheduler`'s.
+The class reuses the calls, event dispatch and wakeup pipe of the pymesos driver.  Unlike that
+driver, it sends TEARDOWN only for a Teardown command, never reconnects by itself, enforces a
+heartbeat deadline, lets no exception end the process, and sends calls only while subscribed.  The
+`scheduler` module queues and orders the calls.
 """
 
 from __future__ import annotations
@@ -60,12 +60,12 @@ _EVENT_TYPES = frozenset(
 
 @frozen(kw_only=True)
 class Limits:
-    """How long the adapter waits for a master, in seconds where not said otherwise."""
+    """Timeouts for the connection to a master."""
 
     subscribe_seconds: float = 10.0
-    """From a Subscribe's turn to the SUBSCRIBED event, redirects included."""
+    """Timeout from the start of the attempt to the SUBSCRIBED event, including redirects."""
     call_seconds: float = 10.0
-    """For a call's turn to come, and again for its answer."""
+    """Timeout for a call's wait in the queue, and again for its response."""
     missed_heartbeats: float = 3.0
     """How many heartbeat intervals may pass without any event."""
 
@@ -81,15 +81,15 @@ class PrincipalRefused(StreamEnded):
         )
 
 
-def _as_it_is(value: Any) -> Any:
+def _unchanged(value: Any) -> Any:
     return value
 
 
 class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
-    """One SUBSCRIBE and, if the master takes it, the stream of events until it ends.
+    """One SUBSCRIBE request and, if the master accepts it, the resulting event stream.
 
-    Used once: `start`, then calls, then `stop`.  A call returns when the master took it; it raises
-    NotSent (certainly not carried out) or AnswerLost (nobody can tell).  One call at a time.
+    Use an instance once: `start` it, make calls one at a time, then `stop` it.  A call returns when
+    the master has accepted it, or raises NotSent (not executed) or AnswerLost (outcome unknown).
     """
 
     def __init__(
@@ -103,12 +103,12 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         limits: Limits,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        # failover=True: pymesos tears the framework down at its end unless told so.
+        # Without failover=True, pymesos tears the framework down when the driver stops.
         super().__init__(
             events, {}, "", use_addict=False, implicit_acknowledgements=False, failover=True
         )
-        # pymesos would copy each offer before looking at it, and raise on one that is no object.
-        self._dict_cls = _as_it_is
+        # By default pymesos copies each offer into a dict, and raises if one is malformed.
+        self._dict_cls = _unchanged
         if framework_id:
             self.framework_id = framework_id
         self._master_detector = detector
@@ -123,20 +123,20 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         self._subscribed = False
         self._heartbeat_seconds = _HEARTBEAT_SECONDS
         self._address: MasterAddress | None = None
-        self._calls = Cancellation()
+        self._cancellation = Cancellation()
         self._wakeup_fds: tuple[int, int] | None = None
         self._call_reached_send = False
         self.principal_refused = False
-        """Whether this is without our principal, as the master keeps the framework's."""
+        """Whether the master rejected a change of principal, so that none is sent."""
         self.operation_feedback = False
-        """Whether the master tells of operations on what agents have; since Mesos 1.9."""
+        """Whether the master reports the results of operations on agent resources (Mesos 1.9+)."""
         self.leading: str | None = None
-        """The master that led when this began, however it was redirected since."""
+        """The leading master according to the detector at the start, before any redirect."""
 
-    # Its life
+    # Lifecycle
 
     def start(self) -> None:
-        """Begin on a thread of its own.  Raises OSError or RuntimeError if there can be none."""
+        """Subscribe on a new thread.  Raises OSError or RuntimeError if it cannot start."""
         with self._lock:
             self._wakeup_fds = os.pipe()
             self._started = self._stop_reason is None
@@ -148,16 +148,16 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             raise
 
     def stop(self, failover: bool = True, *, reason: str = "closed") -> None:
-        """End the subscription and whatever call is under way; never the framework.
+        """End the subscription and cancel any call in progress, without blocking.
 
-        `failover` is pymesos' and ignored: there is no way to a TEARDOWN from here.  Returns at
-        once.
+        The framework is never torn down.  `failover` is part of the pymesos signature, and is
+        ignored.
         """
         del failover
         with self._lock:
             self._stop_reason = self._stop_reason or reason
             self._started = self._subscribed = False
-        self._calls.cancel()
+        self._cancellation.cancel()
         self._notify()
 
     def join(self, seconds: float = 2.0) -> None:
@@ -166,7 +166,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             self._io_thread.join(seconds)
 
     def _shutdown(self) -> None:
-        """pymesos' place for the TEARDOWN: nothing."""
+        """Do nothing.  pymesos would send TEARDOWN here."""
 
     @property
     def secure(self) -> bool:
@@ -174,14 +174,15 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         return self._address is not None and self._address.secure
 
     def change_master(self, master: str) -> None:
-        """Nothing: a redirect is followed by `_live`, and one Subscribe is one attempt."""
+        """Do nothing.  `_subscribe_at_leader` follows redirects, and the controller retries."""
 
     # The thread
 
     def _run(self) -> None:
+        """Run the subscription on this thread, then post the reason why it ended."""
         ended = StreamEnded("an internal error: see the log")
         try:
-            self._live()
+            self._subscribe_at_leader()
         except StreamEnded as error:
             ended = error
         except Exception:
@@ -191,9 +192,9 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
                 self._started = self._subscribed = False
                 self._stream_id = None
                 self._close_wakeup()
-            # Who stops it closes the connection, too.
+            # `stop` also breaks the connection, so prefer its reason to the resulting error.
             reason = self._stop_reason or str(ended)
-            # The controller says it, too, and once: this comes with every attempt.
+            # Debug level, because this repeats with every attempt.  The controller logs it once.
             logger.debug("Mesos subscription ended", extra={"reason": reason})
             self._events.ended(reason, not_ready=isinstance(ended, NotReady))
 
@@ -204,8 +205,8 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         for descriptor in descriptors:
             os.close(descriptor)
 
-    def _live(self) -> None:
-        """Subscribe and read until it ends.  Raises StreamEnded, never returns."""
+    def _subscribe_at_leader(self) -> None:
+        """Subscribe, following redirects, and read events.  Always ends by raising StreamEnded."""
         deadline = time.monotonic() + self._limits.subscribe_seconds
         leading = self._master_detector.leading()
         if leading is None:
@@ -224,10 +225,13 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         raise StreamEnded(f"redirected more than {_REDIRECTS_MAX} times, last to {address}")
 
     def _subscribe_at(self, address: MasterAddress, deadline: float) -> None:
-        """With our principal; without any if the framework was registered so, as Mesos does not
-        change it.  Raises StreamEnded or Redirected, never returns."""
+        """Subscribe at `address`, and retry without a principal if the master rejects it.
+
+        Mesos cannot add a principal to a framework that was registered without one.  Always ends by
+        raising StreamEnded or Redirected.
+        """
         try:
-            self._read_from(address, deadline)
+            self._read_events(address, deadline)
         except PrincipalRefused as refused:
             if not self._description.principal:
                 raise
@@ -235,7 +239,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             self._description = evolve(self._description, principal="")
             self._authorization = self._basic_credential = None
             try:
-                self._read_from(address, deadline)
+                self._read_events(address, deadline)
             except PrincipalRefused:
                 raise
             except StreamEnded as ended:
@@ -245,34 +249,36 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
                     f"{refused}; retrying without a principal also failed: {ended}"
                 ) from ended
 
-    def _read_from(self, address: MasterAddress, deadline: float) -> None:
-        """Raises StreamEnded or Redirected, never returns."""
+    def _read_events(self, address: MasterAddress, deadline: float) -> None:
+        """Send SUBSCRIBE and process events, until StreamEnded or Redirected is raised."""
         with self._lock:
             if self._stop_reason is not None:
                 raise StreamEnded(self._stop_reason)
-            self._master, self._address = address.place, address
+            self._master = address.place
+            self._address = address
             assert self._wakeup_fds is not None
-            wakeup = self._wakeup_fds[0]
+            wakeup_fd = self._wakeup_fds[0]
         with contextlib.closing(
-            EventStream(address, self, self._tls_identity, self._calls)
+            EventStream(address, self, self._tls_identity, self._cancellation)
         ) as stream:
             poll = select.poll()
-            poll.register(wakeup, select.POLLIN)
+            poll.register(wakeup_fd, select.POLLIN)
             poll.register(stream.fileno(), select.POLLIN | select.POLLOUT)
             while True:
                 wait = max(0.0, deadline - time.monotonic())
                 ready = dict(poll.poll(math.ceil(wait * 1000)))
-                if wakeup in ready:
+                if wakeup_fd in ready:
                     raise StreamEnded(self._stop_reason or "closed")
                 if stream.fileno() not in ready:
-                    raise self._too_late(stream)
-                records = stream.records
+                    raise self._timeout_error(stream)
+                records_before = stream.records
                 self._exchange_bytes(stream, ready[stream.fileno()])
                 if not stream.want_write():
                     poll.modify(stream.fileno(), select.POLLIN)
-                # Events count and not bytes, or a broken length could starve us for ever.
-                if self._subscribed and stream.records > records:
-                    deadline = time.monotonic() + self._silence_seconds
+                # Only a complete event extends the deadline.  After a corrupt record length, bytes
+                # could keep arriving forever without completing one.
+                if self._subscribed and stream.records > records_before:
+                    deadline = time.monotonic() + self._heartbeat_timeout
 
     @staticmethod
     def _exchange_bytes(stream: EventStream, ready: int) -> None:
@@ -282,26 +288,28 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             stream.read()
 
     @property
-    def _silence_seconds(self) -> float:
+    def _heartbeat_timeout(self) -> float:
         return self._heartbeat_seconds * self._limits.missed_heartbeats
 
-    def _too_late(self, stream: EventStream) -> StreamEnded:
+    def _timeout_error(self, stream: EventStream) -> StreamEnded:
         if self._subscribed:
-            return StreamEnded(f"no heartbeat from {self._address} for {self._silence_seconds:g} s")
+            return StreamEnded(
+                f"no heartbeat from {self._address} for {self._heartbeat_timeout:g} s"
+            )
         return StreamEnded(f"{stream.state()} within {self._limits.subscribe_seconds:g} s")
 
-    # What pymesos' connection asks of its driver
+    # Callbacks of the pymesos connection
 
     @property
     def framework(self) -> dict[str, Any]:
-        """The FrameworkInfo as described; pymesos would add GPU_RESOURCES by itself."""
+        """Return the configured FrameworkInfo, without the GPU_RESOURCES that pymesos adds."""
         return self._description.to_json(self.framework_id or "")
 
     def on_close(self) -> None:
-        """Nothing: the end is told once, with its reason, by `_run`."""
+        """Do nothing.  `_run` posts the end of the subscription once, with its reason."""
 
     def process_event(self, event: object) -> None:
-        """Hand on one event; whatever is wrong with it is logged and skipped."""
+        """Dispatch an event to its handler.  Log and skip an event that is invalid."""
         kind = event.get("type") if isinstance(event, dict) else None
         if not (isinstance(event, dict) and isinstance(kind, str) and kind in _EVENT_TYPES):
             logger.warning("skipped an event of an unknown type", extra={"type": str(kind)[:80]})
@@ -328,6 +336,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         if isinstance(interval, int | float) and 0 < interval < math.inf:
             self._heartbeat_seconds = float(interval)
         capabilities = info.get("master_info", {}).get("capabilities", [])
+        # Both features came with Mesos 1.9, so this capability serves as a version check.
         self.operation_feedback = {"type": "AGENT_DRAINING"} in capabilities
         with self._lock:
             self.framework_id = info["framework_id"]["value"]
@@ -348,9 +357,10 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
     # Calls
 
     def call(self, method: Callable[..., None], *arguments: object) -> None:
-        """Make one of pymesos' calls.  Raises NotSent or AnswerLost.
+        """Invoke `method`, one of this driver's Mesos calls.  Raises NotSent or AnswerLost.
 
-        pymesos' calls return without a word when there is no subscription; that is NotSent here.
+        pymesos silently drops a call when it is not subscribed.  This method raises NotSent
+        instead.
         """
         self._call_reached_send = False
         if not self._subscribed:
@@ -367,12 +377,16 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         self._send(message)
 
     def _send(self, body: Mapping[str, Any]) -> dict[str, Any]:
-        """One call, one connection.  pymesos holds its lock meanwhile, which stalls the events."""
+        """Send a call on a new connection.  Raises NotSent or AnswerLost.
+
+        The pymesos version holds the lock during the request, which blocks incoming events.
+        """
         self._call_reached_send = True
         with self._lock:
             if not self._subscribed or self._address is None:
                 raise NotSent("not subscribed")
-            address, headers = self._address, {"Mesos-Stream-Id": self._stream_id or ""}
+            address = self._address
+            headers = {"Mesos-Stream-Id": self._stream_id or ""}
         if self._authorization is not None:
             headers["Authorization"] = self._authorization
         call(
@@ -382,7 +396,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             body,
             headers=headers,
             seconds=self._limits.call_seconds,
-            cancellation=self._calls,
+            cancellation=self._cancellation,
             tls_identity=self._tls_identity,
         )
         return {}

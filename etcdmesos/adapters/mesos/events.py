@@ -1,7 +1,7 @@
-"""The events of one subscription, from pymesos' callbacks to the controller's vocabulary.
+"""Translates the pymesos callbacks of one subscription into the controller's events.
 
-Callbacks only translate and post; one that cannot be read raises and is skipped by the caller.
-Nothing is acknowledged, answered or decided here.
+The callbacks make no decisions.  If an event is malformed, its callback raises, and the caller
+skips the event.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ logger = get_logger(__name__)
 Json = Mapping[str, Any]
 
 OPERATION_REFUSED = ("OPERATION_ERROR", "OPERATION_FAILED", "OPERATION_DROPPED")
-"""States of an operation that was not carried out, nor will be."""
+"""The terminal states of an operation that was not applied."""
 
 MOST_SAID = 256 * 1024
-"""Characters of an executor's message, in base64; reports take some thousand."""
+"""The limit for an executor's base64 message.  A report has a few thousand characters."""
 
 
 class SubscriptionEvents:
-    """Posts what one subscription brings; its end exactly once, and nothing after that.
+    """Posts the events of one subscription.  Its end is posted once, as the last event.
 
-    The methods with Mesos' old names are pymesos' Scheduler interface.
+    The callback methods implement the Scheduler interface of pymesos.
     """
 
     def __init__(
@@ -56,29 +56,31 @@ class SubscriptionEvents:
         decline_inverse: Callable[[Sequence[Json]], None],
         acknowledge_operation: Callable[[Json], None] | None = None,
     ) -> None:
-        """`decline_inverse` is called with the ids of inverse offers that cannot be read,
-        `acknowledge_operation` with the status of every operation that an agent repeats until then.
-        Neither may block."""
+        """Store the callbacks, which must not block.
+
+        `decline_inverse` receives the ids of malformed inverse offers.  `acknowledge_operation`
+        receives each operation status that an agent resends until it is acknowledged.
+        """
         self._post = post
         self._decline_inverse = decline_inverse
         self._acknowledge_operation = acknowledge_operation
-        self._not_reserved: dict[str, str] = {}
+        self._operation_error_by_task: dict[str, str] = {}
         self._lock = threading.Lock()
         self._ended = False
         self.established = False
         self._refused = False
 
     def ended(self, reason: str, *, not_ready: bool = False) -> None:
-        """The subscription, or the attempt, is over.  Later calls and events are not posted."""
+        """Post the end of the subscription or attempt once, and drop all later events."""
         with self._lock:
             if self._ended:
                 return
             self._ended = True
-            # An attempt that ended in FrameworkRefused has had its one event.
+            # If the attempt was refused, FrameworkRefused has already reported its end.
             if self.established or not self._refused:
                 self._post(Disconnected(reason=reason, not_ready=not_ready))
 
-    def _tell(self, event: Event) -> None:
+    def _post_unless_ended(self, event: Event) -> None:
         with self._lock:
             if not self._ended:
                 self._post(event)
@@ -103,7 +105,7 @@ class SubscriptionEvents:
     def error(self, _driver: Any, message: str) -> None:
         with self._lock:
             self._refused = True
-        self._tell(FrameworkRefused(message=truncate_text(message)))
+        self._post_unless_ended(FrameworkRefused(message=truncate_text(message)))
 
     def resourceOffers(self, _driver: Any, offers: Sequence[Json]) -> None:  # noqa: N802
         readable: list[Offer] = []
@@ -120,10 +122,10 @@ class SubscriptionEvents:
                     "skipped an offer that could not be read", extra={"reason": repr(error)}
                 )
         if readable:
-            self._tell(OffersReceived(offers=tuple(readable)))
+            self._post_unless_ended(OffersReceived(offers=tuple(readable)))
 
     def offerRescinded(self, _driver: Any, offer_id: Json) -> None:  # noqa: N802
-        self._tell(OfferRescinded(offer_id=offer_id["value"]))
+        self._post_unless_ended(OfferRescinded(offer_id=offer_id["value"]))
 
     def inverseOffers(self, _driver: Any, offers: Sequence[Json]) -> None:  # noqa: N802
         readable, unreadable = [], []
@@ -137,30 +139,32 @@ class SubscriptionEvents:
                     extra={"reason": repr(error)},
                 )
         if readable:
-            self._tell(InverseOffersReceived(offers=tuple(readable)))
+            self._post_unless_ended(InverseOffersReceived(offers=tuple(readable)))
         if unreadable:
             self._decline_inverse(unreadable)
 
     def inverseOfferRescinded(self, _driver: Any, offer_id: Json) -> None:  # noqa: N802
-        self._tell(InverseOfferRescinded(offer_id=str(offer_id["value"])))
+        self._post_unless_ended(InverseOfferRescinded(offer_id=str(offer_id["value"])))
 
     def statusUpdate(self, _driver: Any, status: Json) -> None:  # noqa: N802
-        read = TaskStatus.from_json(status)
-        if why := self._not_reserved.pop(read.task_id, ""):
-            # Mesos itself says only that the task wants more than there is.
-            read = evolve(read, message=why)
-        self._tell(TaskUpdated(status=read))
+        task_status = TaskStatus.from_json(status)
+        if operation_error := self._operation_error_by_task.pop(task_status.task_id, ""):
+            # After a failed reservation, Mesos only reports that the task lacks resources.
+            task_status = evolve(task_status, message=operation_error)
+        self._post_unless_ended(TaskUpdated(status=task_status))
 
     def operationStatusUpdate(self, _driver: Any, _status: Json) -> None:  # noqa: N802
-        """Of what was to be reserved for a task.  Its own status follows, and says the rest."""
-        status = _status  # programs written for a release know the argument by that name
+        """Acknowledge a RESERVE or CREATE status, and save any error for the task's update."""
+        status = _status  # keeps the parameter name that earlier releases had
         if status.get("uuid") and self._acknowledge_operation is not None:
             self._acknowledge_operation(status)
         operation, _, task_id = status.get("operation_id", {}).get("value", "").partition("-")
         if status["state"] in OPERATION_REFUSED:
-            said = status.get("message", status["state"])
-            # What follows is refused as well, as it needs the first.
-            self._not_reserved.setdefault(task_id, f"Mesos refused to {operation} for it: {said}")
+            message = status.get("message", status["state"])
+            # Keep the first error.  The task's later operations fail only as a consequence.
+            self._operation_error_by_task.setdefault(
+                task_id, f"Mesos refused to {operation} for it: {message}"
+            )
 
     def frameworkMessage(  # noqa: N802
         self, _driver: Any, executor_id: Json, agent_id: Json, data: str
@@ -176,10 +180,10 @@ class SubscriptionEvents:
             executor_id=executor_id["value"],
             data=base64.b64decode(data, validate=True),
         )
-        self._tell(event)
+        self._post_unless_ended(event)
 
     def slaveLost(self, _driver: Any, agent_id: Json) -> None:  # noqa: N802
-        self._tell(AgentLost(agent_id=agent_id["value"]))
+        self._post_unless_ended(AgentLost(agent_id=agent_id["value"]))
 
     def executorLost(  # noqa: N802
         self, _driver: Any, executor_id: Json, agent_id: Json, status: int
@@ -187,7 +191,7 @@ class SubscriptionEvents:
         event = ExecutorLost(
             agent_id=agent_id["value"], executor_id=executor_id["value"], wait_status=int(status)
         )
-        self._tell(event)
+        self._post_unless_ended(event)
 
     def processHeartBeat(self, _driver: Any) -> None:  # noqa: N802
-        """Nothing: the connection keeps the deadline."""
+        """Do nothing.  The connection tracks the heartbeat deadline."""

@@ -1,9 +1,11 @@
-"""The executor's port to its agent: carries out what is asked of it, posts what it hears.
+"""The executor's port to its agent: it sends the executor's calls and posts the agent's events.
 
-Built on pymesos' executor driver: its requests, its dispatch of events.  Overridden is what would
-hurt: it keeps no updates for the agent's return (the core does, and names them in Subscribe), it
-kills its own process group when the agent goes or says SHUTDOWN (etcd is to be stopped in order),
-any exception or refusal ends its thread and interrupts the main one, and it reconnects by itself.
+It reuses the requests and event dispatch of the pymesos executor driver, with these differences:
+
+- Unacknowledged updates come from the controller, which passes them in Subscribe.
+- SHUTDOWN or a lost agent does not kill the process group, so that etcd can stop cleanly.
+- An exception or a rejected call never interrupts the main thread.
+- It never reconnects by itself.
 """
 
 from __future__ import annotations
@@ -57,44 +59,42 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-# Where an executor finds its agent, and how it speaks to it, as the environment says.
-#
-# An agent with TLS says so in no variable of its own.  Its operator hands executors those of
-# Mesos' library (`--executor_environment_variables`), which Mesos' own executors read, too.
-
-
-_TLS = "LIBPROCESS_SSL_"
+# An agent does not tell its executors that it uses TLS.  The operator passes them libprocess's
+# variables with `--executor_environment_variables`, as Mesos' own executors also require.
+_TLS_PREFIX = "LIBPROCESS_SSL_"
 
 
 @frozen(kw_only=True)
 class Agent:
-    """As one of its executors sees it."""
+    """The address and credentials that an executor uses to connect to its agent."""
 
     address: MasterAddress
     headers: Mapping[str, str] = field(repr=False)
-    """What every request proves itself with, if the agent demands it."""
+    """The Authorization header for every request, if the agent requires one."""
     tls_identity: IdentityProvider | None = field(repr=False)
-    """Who we are over HTTPS."""
+    """The executor's TLS identity, or None for plain HTTP."""
 
 
 def agent_of(environment: Mapping[str, str]) -> Agent:
-    """The agent that started this process.  Raises BadUsage."""
+    """Return the agent that started this process.  Raises BadUsage."""
     address = MasterAddress.parse(environment.get("MESOS_AGENT_ENDPOINT", ""))
-    secure = _says(environment, "ENABLED")
-    # There if the agent demands it (`--authenticate_http_executors`).
+    secure = _tls_flag_is_set(environment, "ENABLED")
+    # The token is set when executors must authenticate (`--authenticate_http_executors`).
     token = environment.get(TOKEN_VARIABLE)
     return Agent(
         address=evolve(address, secure=secure),
         headers={"Authorization": f"Bearer {token}"} if token else {},
-        tls_identity=partial(_identity, environment) if secure else None,
+        tls_identity=partial(_load_tls_identity, environment) if secure else None,
     )
 
 
-def _identity(environment: Mapping[str, str]) -> Identity:
-    """Raises BadUsage."""
-    verifies = _says(environment, "VERIFY_SERVER_CERT") or _says(environment, "VERIFY_CERT")
-    if verifies and not environment.get(f"{_TLS}CA_FILE"):
-        raise BadUsage(f"{_TLS}VERIFY_SERVER_CERT is set, but {_TLS}CA_FILE is not")
+def _load_tls_identity(environment: Mapping[str, str]) -> Identity:
+    """Load the TLS files that the LIBPROCESS_SSL_* variables name.  Raises BadUsage."""
+    verifies = _tls_flag_is_set(environment, "VERIFY_SERVER_CERT") or _tls_flag_is_set(
+        environment, "VERIFY_CERT"
+    )
+    if verifies and not environment.get(f"{_TLS_PREFIX}CA_FILE"):
+        raise BadUsage(f"{_TLS_PREFIX}VERIFY_SERVER_CERT is set, but {_TLS_PREFIX}CA_FILE is not")
     return Identity(
         authorities=_file(environment, "CA_FILE", certificates_in) if verifies else b"",
         certificate=_file(environment, "CERT_FILE", certificates_in),
@@ -103,13 +103,14 @@ def _identity(environment: Mapping[str, str]) -> Identity:
     )
 
 
-def _says(environment: Mapping[str, str], name: str) -> bool:
-    return environment.get(_TLS + name, "").lower() in ("1", "true")
+def _tls_flag_is_set(environment: Mapping[str, str], name: str) -> bool:
+    return environment.get(_TLS_PREFIX + name, "").lower() in ("1", "true")
 
 
 def _file(environment: Mapping[str, str], name: str, read: Callable[[str, str], bytes]) -> bytes:
-    path = environment.get(_TLS + name, "")
-    return read(path, f"{_TLS}{name}={path}") if path else b""
+    """Read the file that LIBPROCESS_SSL_<name> points to.  Return b"" if it is unset."""
+    path = environment.get(_TLS_PREFIX + name, "")
+    return read(path, f"{_TLS_PREFIX}{name}={path}") if path else b""
 
 
 log = get_logger(__name__)
@@ -117,7 +118,7 @@ log = get_logger(__name__)
 SUBSCRIBE_WITHIN = 10.0
 CALL_WITHIN = 10.0
 CLOSE_WITHIN = 2.0
-_PATH = "/api/v1/executor"
+_EXECUTOR_API_PATH = "/api/v1/executor"
 
 
 class Rejected(StreamEnded):
@@ -131,7 +132,10 @@ class AgentStream(EventStream):
     fenced = False
 
     def read(self) -> None:
-        """As in EventStream.  Raises Rejected if the agent does not know this executor."""
+        """Read the next block of events.
+
+        Raises Rejected if the agent does not know the executor.
+        """
         try:
             super().read()
         except StreamEnded as ended:
@@ -141,13 +145,15 @@ class AgentStream(EventStream):
 
 
 class MesosExecutor(Port):
-    """A CommandPort for one executor.
+    """A CommandPort that connects one executor to its agent.
 
-    Subscribe ends within `SUBSCRIBE_WITHIN` seconds in Subscribed or Disconnected; an established
-    subscription ends in exactly one Disconnected.  SendUpdate ends within `CALL_WITHIN` seconds of
-    its turn in CommandDone (the agent took it), UpdateRefused (it never will), CommandFailed
-    (not reached, or not now) or CommandUnknown (the answer was lost); so does SendMessage, on a
-    thread of its own, whose refusals are all failures.
+    Subscribe results in Subscribed or Disconnected within `SUBSCRIBE_TIMEOUT` seconds.  An
+    established subscription ends with exactly one Disconnected.
+
+    Within `CALL_TIMEOUT` seconds of leaving the queue, SendUpdate results in CommandDone
+    (accepted), UpdateRefused (rejected permanently), CommandFailed (agent unreachable or not ready)
+    or CommandUnknown (response lost).  SendMessage works the same way on a separate thread, except
+    that every rejection is a CommandFailed.
     """
 
     carries_out = (Subscribe, SendUpdate, SendMessage)
@@ -155,14 +161,14 @@ class MesosExecutor(Port):
     close_seconds = CLOSE_WITHIN
 
     def __init__(self, post: Post[Event]) -> None:
-        """Connects to nothing yet.  The agent is told by MESOS_* variables, as pymesos reads."""
+        """Create the port without connecting.  The MESOS_* variables identify the agent."""
         messages = OrderedWorker("agent-messages")
         super().__init__(post, OrderedWorker("agent-calls"), {SendMessage: messages})
-        self._stamps = Timestamps()
+        self._timestamps = Timestamps()
         self._subscription: AgentSubscription | None = None
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once."""
+        """Start `command` without blocking."""
         if isinstance(command, Subscribe):
             self._subscribe(command)
             return
@@ -178,12 +184,13 @@ class MesosExecutor(Port):
         if self._subscription is not None:
             self._subscription.stop()
         try:
-            self._subscription = AgentSubscription(command, self._post, self._stamps)
+            self._subscription = AgentSubscription(command, self._post, self._timestamps)
             self._subscription.start()
         except (OSError, RuntimeError, BadUsage) as error:
             self._post(Disconnected(reason=f"could not start the subscription: {error}"))
 
     def _send(self, command: Command, subscription: AgentSubscription | None) -> Event:
+        """Send a message or status update to the agent, and return the resulting event."""
         if subscription is None:
             raise NotSent("not subscribed")
         if isinstance(command, SendMessage):
@@ -191,44 +198,44 @@ class MesosExecutor(Port):
             return CommandDone(command=command)
         assert isinstance(command, SendUpdate)
         try:
-            subscription.sendStatusUpdate(status_json(command.update, self._stamps))
+            subscription.sendStatusUpdate(status_json(command.update, self._timestamps))
         except Refused as error:
-            self._stamps.forget(command.update.uuid)
+            self._timestamps.forget(command.update.uuid)
             return UpdateRefused(uuid=command.update.uuid, reason=str(error))
         return CommandDone(command=command)
 
 
 class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
-    """One SUBSCRIBE and, if the agent takes it, the stream of events until it ends."""
+    """One SUBSCRIBE request and, if the agent accepts it, the resulting event stream."""
 
     def __init__(self, command: Subscribe, post: Post[Event], stamps: Timestamps) -> None:
-        """Raises BadUsage when MESOS_AGENT_ENDPOINT is no host:port."""
+        """Prepare the request.  Raises BadUsage if MESOS_AGENT_ENDPOINT is not host:port."""
         super().__init__(None)
         self._agent = agent_of(os.environ)
         self._master = self._agent.address.place
         self._post = post
-        self._stamps = stamps
-        # pymesos names these two in its SUBSCRIBE.
+        self._timestamps = stamps
+        # pymesos sends these as the unacknowledged tasks and updates of its SUBSCRIBE.
         self.tasks = dict(enumerate(json.loads(task) for task in command.tasks))
         self.updates = {u.uuid: {"status": status_json(u, stamps)} for u in command.updates}
         self._subscribed = False
         self._stopped = False
-        self._calls = Cancellation()
+        self._cancellation = Cancellation()
         self._wakeup_fds: tuple[int, int] | None = None
 
     def start(self) -> None:
-        """Begin on a thread of its own.  Raises OSError or RuntimeError if there can be none."""
+        """Subscribe on a new thread.  Raises OSError or RuntimeError if it cannot start."""
         self._wakeup_fds = os.pipe()
         self._started = True
         self._io_thread = threading.Thread(target=self._run, name="agent-events", daemon=True)
         self._io_thread.start()
 
     def stop(self) -> None:
-        """End the subscription and whatever call is under way.  Returns at once."""
+        """End the subscription and cancel any call in progress, without blocking."""
         with self._lock:
             self._stopped = True
             self._started = self._subscribed = False
-        self._calls.cancel()
+        self._cancellation.cancel()
         self._notify()
 
     def join(self, seconds: float = CLOSE_WITHIN) -> None:
@@ -237,19 +244,22 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
             self._io_thread.join(seconds)
 
     def change_master(self, master: str) -> None:
-        """Nothing: an executor has one agent."""
+        """Do nothing, because an executor's agent never changes."""
 
     def on_close(self) -> None:
-        """Nothing: the end is told once, with its reason, by `_run`."""
+        """Do nothing.  `_run` posts the end of the subscription once, with its reason."""
 
     # The thread
 
     def _run(self) -> None:
-        reason, rejected = "an internal error: see the log", False
+        """Run the subscription on this thread, then post Disconnected with the reason."""
+        reason = "an internal error: see the log"
+        rejected = False
         try:
-            self._read()
+            self._read_events()
         except StreamEnded as ended:
-            reason, rejected = str(ended), isinstance(ended, Rejected)
+            reason = str(ended)
+            rejected = isinstance(ended, Rejected)
         except Redirected as redirected:
             reason = f"the agent {redirected}"
         except Exception:
@@ -263,18 +273,19 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                 os.close(descriptor)
             self._post(Disconnected(reason=reason, rejected=rejected))
 
-    def _read(self) -> None:
-        """Raises StreamEnded or Redirected, never returns."""
+    def _read_events(self) -> None:
+        """Send SUBSCRIBE and process events, until StreamEnded or Redirected is raised."""
         assert self._wakeup_fds is not None
         deadline = time.monotonic() + SUBSCRIBE_WITHIN
         agent = self._agent
-        opening = AgentStream(agent.address, self, agent.tls_identity, self._calls)
-        with contextlib.closing(opening) as stream:
+        connection = AgentStream(agent.address, self, agent.tls_identity, self._cancellation)
+        with contextlib.closing(connection) as stream:
             poll = select.poll()
             poll.register(self._wakeup_fds[0], select.POLLIN)
             poll.register(stream.fileno(), select.POLLIN | select.POLLOUT)
             while True:
-                # Agents promise no heartbeat; they are on this host, and their end is seen.
+                # No deadline once subscribed: agents do not guarantee heartbeats.  The agent is on
+                # this host, so the socket closes if it dies.
                 wait = None if self._subscribed else max(0.0, deadline - time.monotonic())
                 ready = dict(poll.poll(None if wait is None else math.ceil(wait * 1000)))
                 if self._stopped:
@@ -290,15 +301,15 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                     stream.read()
 
     def gen_request(self) -> bytes:
-        """pymesos' SUBSCRIBE, with what proves who we are."""
-        first, rest = super().gen_request().split(b"\r\n", 1)
-        proof = [f"{name}: {value}".encode() for name, value in self._agent.headers.items()]
-        return b"\r\n".join([first, *proof, rest])
+        """Return the SUBSCRIBE request of pymesos, with the authentication headers added."""
+        request_line, rest = super().gen_request().split(b"\r\n", 1)
+        headers = [f"{name}: {value}".encode() for name, value in self._agent.headers.items()]
+        return b"\r\n".join([request_line, *headers, rest])
 
     # Events
 
     def process_event(self, event: object) -> None:
-        """Hand on one event; whatever is wrong with it is logged and skipped."""
+        """Dispatch an event to its handler.  Log and skip an event that is invalid."""
         try:
             super().process_event(event)
         except StreamEnded:
@@ -314,18 +325,18 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         self._post(Subscribed())
 
     def on_launch(self, event: Mapping[str, Any]) -> None:
-        self._launched(event["task"])
+        self._post_task_launched(event["task"])
 
     def on_launch_group(self, event: Mapping[str, Any]) -> None:
         for task in event["task_group"]["tasks"]:
-            self._launched(task)
+            self._post_task_launched(task)
 
-    def _launched(self, task: Mapping[str, Any]) -> None:
+    def _post_task_launched(self, task: Mapping[str, Any]) -> None:
         data = str(task.get("data", ""))
         try:
             decoded = base64.b64decode(data, validate=True)
         except binascii.Error:
-            decoded = data.encode()  # the core will say what is wrong with it
+            decoded = data.encode()  # the controller reports the invalid data
         self._post(
             TaskLaunched(task_id=task["task_id"]["value"], data=decoded, task_info=json.dumps(task))
         )
@@ -337,7 +348,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
 
     def on_acknowledged(self, event: Mapping[str, Any]) -> None:
         uuid = base64.b64decode(event["uuid"]).hex()
-        self._stamps.forget(uuid)
+        self._timestamps.forget(uuid)
         self._post(UpdateAcknowledged(task_id=event["task_id"]["value"], uuid=uuid))
 
     def on_message(self, event: Mapping[str, Any]) -> None:
@@ -352,43 +363,43 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     # Calls
 
     def _send(self, body: Mapping[str, Any]) -> dict[str, Any]:
-        """One call, one connection.  Raises NotSent or AnswerLost."""
+        """Send a call on a new connection.  Raises NotSent or AnswerLost."""
         with self._lock:
             if not self._subscribed:
                 raise NotSent("not subscribed")
         call(
             "the agent",
             self._agent.address,
-            _PATH,
+            _EXECUTOR_API_PATH,
             body,
             headers=self._agent.headers,
             seconds=CALL_WITHIN,
-            cancellation=self._calls,
+            cancellation=self._cancellation,
             tls_identity=self._agent.tls_identity,
         )
         return {}
 
 
 class Timestamps:
-    """When each update was first put into words; one sent again says the same.  Thread-safe."""
+    """Remembers each update's first timestamp, so that a retry is identical.  Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._of: dict[str, float] = {}
+        self._by_uuid: dict[str, float] = {}
 
     def of(self, uuid: str) -> float:
-        """Seconds since the epoch."""
+        """Return the Unix time of the update.  The first call assigns the current time."""
         with self._lock:
-            return self._of.setdefault(uuid, time.time())  # noqa: TID251
+            return self._by_uuid.setdefault(uuid, time.time())  # noqa: TID251
 
     def forget(self, uuid: str) -> None:
-        """The update is not sent again."""
+        """Drop the timestamp of an update that will not be sent again."""
         with self._lock:
-            self._of.pop(uuid, None)
+            self._by_uuid.pop(uuid, None)
 
 
 def status_json(update: Update, stamps: Timestamps) -> dict[str, Any]:
-    """The v1 API's TaskStatus of an update."""
+    """Convert an update to the TaskStatus of the v1 API."""
     status: dict[str, Any] = {
         "task_id": {"value": update.task_id},
         "executor_id": {"value": os.environ["MESOS_EXECUTOR_ID"]},

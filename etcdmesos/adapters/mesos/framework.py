@@ -1,7 +1,4 @@
-"""What a scheduler tells the master about itself.
-
-Values only: no sockets.  What the cluster does with offers is not known here.
-"""
+"""Builds the FrameworkInfo that the scheduler sends when it subscribes."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ from attrs import field, frozen
 from etcdmesos.errors import BadUsage
 
 
-def _is_timeout(_instance: object, _attribute: object, value: float) -> None:
+def _validate_timeout(_instance: object, _attribute: object, value: float) -> None:
     if not (math.isfinite(value) and value >= 0):
         raise BadUsage(f"a failover timeout of {value} seconds is invalid")
 
@@ -22,29 +19,32 @@ def _is_timeout(_instance: object, _attribute: object, value: float) -> None:
 class FrameworkDescription:
     """The FrameworkInfo, apart from its id.
 
-    Always checkpointed, so that executors outlive their agent's restart.  Capabilities:
-    PARTITION_AWARE, because only then Mesos says UNREACHABLE, GONE and UNKNOWN instead of one LOST;
-    MULTI_ROLE when `roles` are given, REGION_AWARE when `region_aware`.  Not TASK_KILLING_STATE:
-    TASK_KILLING would tell the controller, which asked for the kill, nothing that it acts on.  Not
-    GPU_RESOURCES: it would bring offers of agents kept free for those who need GPUs.
+    Checkpointing is always on, so that executors survive an agent restart.  PARTITION_AWARE makes
+    Mesos report UNREACHABLE, GONE and UNKNOWN instead of just LOST.  MULTI_ROLE and REGION_AWARE
+    follow from `roles` and `region_aware`.
+
+    TASK_KILLING_STATE is omitted because the controller already knows about its own kills.
+    GPU_RESOURCES is omitted because it brings offers from agents that are set aside for GPU work.
     """
 
     name: str
     user: str
     """The account that executors run as; "" lets the master decide."""
-    failover_timeout_seconds: float = field(validator=_is_timeout)
-    """How long the master keeps tasks of a scheduler that is away."""
+    failover_timeout_seconds: float = field(validator=_validate_timeout)
+    """How long the master keeps the tasks of a disconnected scheduler."""
     roles: tuple[str, ...] = ()
     """The roles to get offers for; none means the default role `*`."""
     region_aware: bool = False
-    """Whether agents of other regions than the master's are wanted.  They are far apart, and etcd
-    is not to be spread over them by accident: so only with a constraint on @region."""
+    """Whether to receive offers from outside the master's region.
+
+    Only a constraint on @region enables this, so that etcd never spans distant regions by accident.
+    """
     principal: str = ""
     hostname: str = ""
     webui_url: str = ""
 
     def to_json(self, framework_id: str) -> dict[str, Any]:
-        """The v1 API's FrameworkInfo; `framework_id` is "" for a new framework."""
+        """Return the FrameworkInfo of the v1 API.  `framework_id` is "" for a new framework."""
         capabilities = [{"type": "PARTITION_AWARE"}]
         info: dict[str, Any] = {
             "user": self.user,

@@ -1,7 +1,7 @@
-"""Calls to Mesos: whom they go to, who makes them, and what became of them.
+"""Addresses, credentials and errors for HTTP calls to Mesos.
 
-The one question that matters after a failure is whether the master may have acted: `NotSent` says
-no, `AnswerLost` says nobody can tell.
+After a failure, the caller must know whether the master may have acted.  `NotSent` means that it
+has not, and `AnswerLost` means that the outcome is unknown.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _ADDRESS = re.compile(rf"({_LABEL}(?:\.{_LABEL})*|\[[0-9A-Fa-f:.]+\])(?::([0-9]{
 
 
 class NotSent(EtcdMesosError):
-    """The request certainly did not reach the master."""
+    """The request certainly had no effect: it was not delivered, or it was rejected."""
 
 
 class Refused(NotSent):
-    """Mesos finds fault with what it was sent, and will the next time."""
+    """Mesos rejected the request as invalid, so a retry would fail too."""
 
 
 class AnswerLost(EtcdMesosError):
@@ -48,22 +48,21 @@ class AnswerLost(EtcdMesosError):
 
     @property
     def certain(self) -> bool:
-        """Never."""
+        """Return False, because the request may have taken effect."""
         return False
 
 
 @frozen
 class MasterAddress:
-    """Where a master listens: a host name or IP address, that of IPv6 without brackets, and a port
-    (1-65535)."""
+    """The address of a master or agent.  `host` is a name or an IP address, without brackets."""
 
     host: str
     port: int
     secure: bool = False
-    """Whether it speaks HTTPS."""
+    """Whether the server uses HTTPS."""
 
     def __str__(self) -> str:
-        """As `parse` reads it."""
+        """Format the address so that `parse` can read it."""
         return self.url if self.secure else self.place
 
     @property
@@ -76,23 +75,22 @@ class MasterAddress:
 
     @classmethod
     def parse(cls, text: str) -> MasterAddress:
-        """From `host:port` or `host` (port 5050), also as a browser shows it.  Raises BadUsage on
-        anything else."""
+        """Parse `[http[s]://]host[:port][/]`, with 5050 as the default port.  Raises BadUsage."""
         secure = text.startswith("https://")
-        bare = text.removeprefix("https://" if secure else "http://").removesuffix("/")
-        match = _ADDRESS.fullmatch(bare)
+        host_port = text.removeprefix("https://" if secure else "http://").removesuffix("/")
+        match = _ADDRESS.fullmatch(host_port)
         port = int(match[2] or DEFAULT_MASTER_PORT) if match else 0
         if match is None or not 1 <= port <= 65535:
-            # Before an @ there may be a password, as in ZooKeeper's addresses.
-            shown = repr(re.sub(".*@", "***@", text)[:200])
+            # Hide anything before an @: a ZooKeeper address may have a password there.
+            redacted = repr(re.sub(".*@", "***@", text)[:200])
             hint = "; a ZooKeeper address begins with zk://" if "," in text or "/" in text else ""
-            raise BadUsage(f"the Mesos master {shown} is not host:port{hint}")
+            raise BadUsage(f"the Mesos master {redacted} is not host:port{hint}")
         return cls(match[1].strip("[]"), port, secure)
 
     def redirected(self, location: str) -> MasterAddress:
-        """The leading master, as this one has it in a Location header; over TLS, if this is.
+        """Return the leader's address from this master's Location header.  Raises BadUsage.
 
-        Raises BadUsage.
+        The result uses HTTPS if this address does.
         """
         if self.secure and location.startswith("https://"):
             location = location.removeprefix("https:")
@@ -100,7 +98,7 @@ class MasterAddress:
 
     @classmethod
     def of_redirect(cls, location: str) -> MasterAddress:
-        """From the Location header of a master that does not lead.  Raises BadUsage."""
+        """Parse the Location header that a non-leading master sends.  Raises BadUsage."""
         try:
             parts = urlsplit(location)
         except ValueError as error:
@@ -114,7 +112,7 @@ class MasterAddress:
 
 @frozen(kw_only=True)
 class Credentials:
-    """What a framework proves itself with: HTTP Basic.  The secret shows in no repr."""
+    """A framework's credentials for HTTP Basic authentication.  The repr omits the secret."""
 
     principal: str = field()
     secret: str = field(repr=False)
@@ -122,12 +120,12 @@ class Credentials:
     """Returns the current secret, if it can change.  It must not raise."""
 
     @principal.validator
-    def _no_colon(self, _attribute: object, value: str) -> None:
+    def _validate_principal(self, _attribute: object, value: str) -> None:
         if not value or ":" in value:
             raise BadUsage(f"the principal {value!r} must not be empty or contain a colon")
 
     def authorization(self) -> str:
-        """The value of the Authorization header."""
+        """Return the value of the Authorization header."""
         pair = f"{self.principal}:{self.reread() if self.reread else self.secret}".encode()
         return "Basic " + base64.b64encode(pair).decode("ascii")
 
@@ -136,33 +134,34 @@ CREDENTIAL_FLAGS = "-mesos-authentication-principal and -mesos-authentication-se
 
 
 def remedy(status: int) -> str:
-    """What to do about an answer of a master that will not change by itself; "" for others."""
+    """Return a hint to append to the error message for HTTP 401, or "" for any other status."""
     if status != 401:
         return ""
     return f" (it requires a valid principal and secret: set {CREDENTIAL_FLAGS})"
 
 
-def perhaps_https(address: MasterAddress, said: str) -> str:
-    """What to try when a master hangs up without an answer, as one with HTTPS does; "" where that
-    is not it."""
-    if address.secure or not re.search("reset|closed|cut|broke|not an HTTP", said):
+def perhaps_https(address: MasterAddress, error_text: str) -> str:
+    """Return a hint to try HTTPS if a plain HTTP connection was dropped, or else "".
+
+    A master that requires HTTPS closes such a connection without a response.
+    """
+    if address.secure or not re.search("reset|closed|cut|broke|not an HTTP", error_text):
         return ""
     return f" (if it uses HTTPS, set -master=https://{address}, or -mesos-ca-file with zk://)"
 
 
-def untrusted(said: str) -> str:
-    """What to do if the failure `said` is that a master's or agent's certificate was rejected; ""
-    for any other failure."""
-    if "certificate is not trusted" not in said:
+def untrusted(error_text: str) -> str:
+    """Return a hint if the error is a rejected master or agent certificate, or else ""."""
+    if "certificate is not trusted" not in error_text:
         return ""
-    if "mismatch" in said:
+    if "mismatch" in error_text:
         return " (its certificate must be issued for this name or address)"
     return " (set -mesos-ca-file to the CA that signed it)"
 
 
 @contextlib.contextmanager
 def calling(address: MasterAddress) -> Iterator[None]:
-    """Says of a request that fails inside whether it may have been carried out."""
+    """Convert a failure to connect into NotSent, and any later failure into AnswerLost."""
     try:
         yield
     except NotConnected as error:
@@ -182,9 +181,10 @@ def call(
     cancellation: Cancellation,
     tls_identity: IdentityProvider | None = None,
 ) -> None:
-    """Make a call of the v1 API; `peer` says who is there, `tls_identity` we are over HTTPS.
+    """Send a call to the v1 API, and return once it is accepted.
 
-    Returns when it was taken.  Raises NotSent, as Refused when it never will be, and AnswerLost.
+    `peer` names the server in error messages.  Raises NotSent, its subclass Refused if a retry
+    cannot succeed, or AnswerLost.
     """
     with (
         calling(address),
@@ -196,16 +196,17 @@ def call(
             body=json.dumps(message).encode(),
             cancellation=cancellation,
             tls_identity=tls_identity,
-        ) as answer,
+        ) as response,
     ):
-        if 200 <= answer.status < 300:
+        if 200 <= response.status < 300:
             return
-        reason = f"{peer} answered {answer.told()}"
-        if answer.status == 400:
-            # Every other one is about us or the moment: no valid token, not subscribed, recovering.
+        reason = f"{peer} answered {response.told()}"
+        if response.status == 400:
+            # Only 400 rejects the call itself.  Other errors may be temporary: an invalid token, no
+            # subscription, or a recovery in progress.
             raise Refused(reason)
-        # 307: it does not lead; 503: it has not finished recovery.  Neither takes calls.
-        if 300 <= answer.status < 500 or answer.status == 503:
+        # A master executes no calls if it is not the leader (307) or is still recovering (503).
+        if 300 <= response.status < 500 or response.status == 503:
             raise NotSent(reason)
         raise AnswerLost(reason)
 
@@ -227,20 +228,19 @@ def try_credentials(
             headers={**_JSON, **login},
             body=b"{}",
             tls_identity=tls_identity,
-        ) as answer,
+        ) as response,
     ):
-        if answer.status not in (307, 400):
-            raise NotSent(f"{address} answered {answer.told()}{remedy(answer.status)}")
+        if response.status not in (307, 400):
+            raise NotSent(f"{address} answered {response.told()}{remedy(response.status)}")
 
 
-# One request to a Mesos master, as programs written for an earlier release make it.
-#
-# Nothing else needs it: `etcdmesos.adapters.http.client` does the work.
+# The classes below exist only for programs written for an earlier release.  They wrap
+# `etcdmesos.adapters.http.client`.
 
 
 @frozen(kw_only=True)
 class Request:
-    """A request; what every request has is added on sending."""
+    """An HTTP request.  The standard headers are added when it is sent."""
 
     method: str
     path: str
@@ -250,13 +250,13 @@ class Request:
 
 @frozen(kw_only=True)
 class Answer:
-    """An answer whose status is known.  `complete` is False if its body was cut or too long."""
+    """An HTTP response.  `complete` is False if its body was truncated or too long."""
 
     status: int
     location: str
     body: bytes
     received: int
-    """Bytes of the body, wherever they went."""
+    """The number of body bytes received, including those passed to a sink."""
     complete: bool
 
     @property
@@ -265,7 +265,7 @@ class Answer:
 
 
 class Exchange:
-    """One request on a connection of its own.  `cut` ends it from another thread."""
+    """One request on a new connection.  Another thread can cancel it with `cut`."""
 
     def __init__(self, address: MasterAddress, *, seconds: float, body_bytes_max: int) -> None:
         self._address = address
@@ -274,16 +274,14 @@ class Exchange:
         self._cancellation = http_client.Cancellation()
 
     def run(self, request: Request, sink: Callable[[bytes], None] | None = None) -> Answer:
-        """Send and wait.  With a `sink` the body of a 200 goes there, not into the answer.
+        """Send the request and return its response.  `sink`, if set, gets the body of a 200.
 
-        Raises NotSent, AnswerLost, and what the sink raises.
+        Raises NotSent, AnswerLost, or any exception of the sink.
         """
-        url, body, received, complete = (
-            f"http://{self._address}{request.path}",
-            bytearray(),
-            0,
-            False,
-        )
+        url = f"http://{self._address}{request.path}"
+        body = bytearray()
+        received = 0
+        complete = False
         with (
             calling(self._address),
             http_client.request(
@@ -293,25 +291,25 @@ class Exchange:
                 headers=request.headers,
                 body=request.body,
                 cancellation=self._cancellation,
-            ) as answer,
+            ) as response,
         ):
-            take = sink if sink is not None and answer.status == 200 else body.extend
+            consume = sink if sink is not None and response.status == 200 else body.extend
             with contextlib.suppress(http_client.RequestFailed):
-                for block in answer.blocks():
+                for block in response.blocks():
                     received += len(block)
-                    take(block)
+                    consume(block)
                     if received > self._body_bytes_max:
                         break
                 else:
                     complete = True
             return Answer(
-                status=answer.status,
-                location=answer.headers.get("location", ""),
+                status=response.status,
+                location=response.headers.get("location", ""),
                 body=bytes(body),
                 received=received,
                 complete=complete,
             )
 
     def cut(self) -> None:
-        """Give up: `run` ends soon, with whatever can be said by then.  Does not block."""
+        """Cancel the request without blocking.  `run` then raises or returns a partial body."""
         self._cancellation.cancel()

@@ -3,8 +3,8 @@
     /mesos/json.info_<sequence>     ephemeral, one per master; its data is its MasterInfo as JSON
 
 The master with the lowest sequence leads, as in Mesos' own detector.  The data is JSON since Mesos
-0.24.  While ZooKeeper does not answer, the last known leader is used: if it no longer leads, it
-says so itself.
+0.24.  While ZooKeeper is unreachable, the last known leader is used.  If that master no longer
+leads, it redirects the request.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ class MasterDetector(Protocol):
     """Knows which master leads."""
 
     def leading(self) -> str | None:
-        """`host:port` of the leading master, None while none is known.  Answers at once."""
+        """Return the leading master's address, or None if it is unknown.  Does not block."""
         ...
 
     def why_none(self) -> str:
-        """Why `leading` knows none, in one line."""
+        """Return a one-line reason why `leading` returns None."""
         ...
 
     def close(self) -> None:
@@ -42,13 +42,15 @@ class MasterDetector(Protocol):
 
 
 class FixedMaster:
-    """One address for ever; a master there that does not lead redirects to the one that does."""
+    """A MasterDetector with a fixed address.  A non-leading master redirects to the leader."""
 
     def __init__(self, address: str, *, secure: bool = False) -> None:
-        """`address` is `host:port`, or `host` with port 5050; `secure` or https:// one that speaks
-        HTTPS.  Raises BadUsage."""
-        found = MasterAddress.parse(address)
-        self._address = evolve(found, secure=secure or found.secure)
+        """Parse `address`, and use HTTPS if it has https:// or `secure` is set.
+
+        Raises BadUsage.
+        """
+        parsed = MasterAddress.parse(address)
+        self._address = evolve(parsed, secure=secure or parsed.secure)
 
     def leading(self) -> str | None:
         return str(self._address)
@@ -57,7 +59,7 @@ class FixedMaster:
         return "no leading Mesos master is known"
 
     def close(self) -> None:
-        """There is nothing to stop."""
+        """Do nothing, because this detector has no thread or connection."""
 
 
 logger = get_logger(__name__)
@@ -66,85 +68,95 @@ logger = get_logger(__name__)
 _CLOSE_SECONDS = 2.0
 
 
-_MASTER = re.compile(r"json\.info_(\d{10})")
+_MASTER_ZNODE = re.compile(r"json\.info_(\d{10})")
 
 
 class ZooKeeperMaster:
-    """A MasterDetector that looks from `start` to `close`."""
+    """A MasterDetector that watches the masters' election in ZooKeeper."""
 
     def __init__(self, session: ZooKeeperSession, path: str, *, secure: bool = False) -> None:
-        """`path` is the masters' znode, such as /mesos.  They do not say there whether they speak
-        HTTPS."""
+        """Prepare to watch `path`, the masters' znode, such as /mesos.
+
+        `secure` selects HTTPS, because the masters do not publish their scheme in ZooKeeper.
+        """
         self._secure = secure
         self._session = session
         self._path = path
         self._leading: str | None = None
-        self._why_none = f"ZooKeeper at {session.servers} has not answered yet"
+        self._no_leader_reason = f"ZooKeeper at {session.servers} has not answered yet"
         self._listeners: list[Callable[[str], None]] = []
-        self._found = threading.Event()
-        self._lookout = Lookout("mesos-master-detector", session, self._look)
+        self._leader_found = threading.Event()
+        self._watcher = Lookout("mesos-master-detector", session, self._refresh)
 
     def leading(self) -> str | None:
-        """`host:port` of the leading master, None while none is known.  Answers at once."""
+        """Return the leading master's address, or None if it is unknown.  Does not block."""
         return self._leading
 
     def why_none(self) -> str:
-        """Why `leading` knows none, in one line."""
-        return self._why_none
+        """Return a one-line reason why `leading` returns None."""
+        return self._no_leader_reason
 
     def wait(self, seconds: float) -> str | None:
-        """As `leading`, but waits up to `seconds` for the first one."""
-        self._found.wait(seconds)
+        """Wait up to `seconds` for the first leader to be found, then return `leading()`."""
+        self._leader_found.wait(seconds)
         return self._leading
 
     def on_change(self, listener: Callable[[str], None]) -> None:
-        """Tell `listener` of every other master that leads; it must not block."""
+        """Call `listener` with the address of each new leader.  It must not block."""
         self._listeners.append(listener)
 
     def start(self) -> None:
-        """Begin to look."""
-        self._lookout.start()
+        """Start watching ZooKeeper."""
+        self._watcher.start()
 
     def close(self) -> None:
-        """Look no more.  Takes 2 s at the very most."""
-        self._lookout.close(_CLOSE_SECONDS)
+        """Stop watching ZooKeeper.  Takes at most 2 s."""
+        self._watcher.close(_CLOSE_SECONDS)
 
-    def _look(self) -> float:
+    def _refresh(self) -> float:
+        """Read the current leader, and return the seconds until the next refresh."""
         try:
-            self._learn(self._ask())
+            self._learn(self._read_leader())
         except (AnswerLost, NotConnected, KazooException) as error:
-            self._why_none = words(error)
-        # Watches tell of changes; this is for what they cannot tell.
+            self._no_leader_reason = words(error)
+        # Watches report changes at once.  The periodic refresh covers anything that they miss.
         return self._session.timeout_seconds
 
-    def _ask(self) -> str | None:
-        """Who leads; None, with the reason noted, when nobody does.  Raises as `ask` does."""
+    def _read_leader(self) -> str | None:
+        """Return the leader's address from ZooKeeper, or store the reason and return None.
+
+        Raises AnswerLost, NotConnected or a KazooException.
+        """
         where = f"at {self._path} in ZooKeeper"
-        watch = self._lookout.wake
+        watch = self._watcher.wake
         try:
             names: list[str] = self._session.ask(
                 lambda client: client.get_children_async(self._path, watch=watch)
             )
         except NoNodeError:
-            # It may come: this watch tells of it.
+            # Watch for the znode to be created.
             self._session.ask(lambda client: client.exists_async(self._path, watch=watch))
-            self._why_none = f"there is nothing {where}: no Mesos master is registered there"
+            self._no_leader_reason = (
+                f"there is nothing {where}: no Mesos master is registered there"
+            )
             return None
-        masters = sorted(name for name in names if _MASTER.fullmatch(name))
+        masters = sorted(name for name in names if _MASTER_ZNODE.fullmatch(name))
         if not masters:
-            self._why_none = f"no leading Mesos master: none is registered {where}"
+            self._no_leader_reason = f"no leading Mesos master: none is registered {where}"
             return None
         znode = f"{self._path}/{masters[0]}"
         try:
             data, _ = self._session.ask(lambda client: client.get_async(znode))
         except NoNodeError:
-            # Gone since; the watch has told of it, too.
-            self._lookout.wake()
+            # The znode was deleted after the listing.  Keep the old result and read again.
+            self._watcher.wake()
             return self._leading
         try:
             return address_in(data, secure=self._secure)
         except (BadUsage, AttributeError, KeyError, RecursionError, TypeError, ValueError):
-            self._why_none = f"the entry of the leading Mesos master, {znode}, cannot be read"
+            self._no_leader_reason = (
+                f"the entry of the leading Mesos master, {znode}, cannot be read"
+            )
             return None
 
     def _learn(self, leading: str | None) -> None:
@@ -153,18 +165,20 @@ class ZooKeeperMaster:
         logger.info("the leading Mesos master changed", extra={"master": leading or "none"})
         self._leading = leading
         if leading is not None:
-            self._found.set()
+            self._leader_found.set()
             for listener in self._listeners:
                 listener(leading)
 
 
 def address_in(data: bytes, *, secure: bool = False) -> str:
-    """host:port of a MasterInfo in JSON, https://host:port of a `secure` one.  Raises what bad JSON
-    leads to, or BadUsage."""
+    """Return host:port from a JSON MasterInfo, or https://host:port if `secure`.
+
+    Raises BadUsage for an invalid address, and ValueError, KeyError or similar for malformed JSON.
+    """
     address = json_text.loads(data)["address"]
-    # The address rather than the name: it is what the master bound or was told to advertise.  But
-    # certificates are for names.
-    first, second = ("hostname", "ip") if secure else ("ip", "hostname")
-    host = address.get(first) or address[second]
-    found = MasterAddress.parse(f"{host}:{address['port']}")
-    return str(evolve(found, secure=secure))
+    # Prefer the IP address, which the master bound or was configured to advertise.  With HTTPS,
+    # prefer the hostname, because certificates are issued for names.
+    preferred, fallback = ("hostname", "ip") if secure else ("ip", "hostname")
+    host = address.get(preferred) or address[fallback]
+    parsed = MasterAddress.parse(f"{host}:{address['port']}")
+    return str(evolve(parsed, secure=secure))

@@ -1,7 +1,7 @@
-"""Reads from the leading Mesos master over HTTP, and parses each answer while it arrives.
+"""Reads from the leading Mesos master over HTTP, and parses each response while it arrives.
 
-Follows redirects to the leading master, and knows that masters of different age have things at
-different paths.  What a body means is the reading's; nothing here changes anything at the master.
+The reader follows redirects, and tries the paths that different Mesos versions use.  The caller
+supplies the parser.  No request changes anything at the master.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ T_co = TypeVar("T_co", covariant=True)
 T = TypeVar("T")
 
 STATE_PATHS = ("/state", "/master/state", "/state.json")
-"""In this order: masters before 1.8 have the last one, and proxies may pass on only the second."""
+"""The paths to try, in order.
+
+Proxies may only forward the second, and Mesos < 1.8 has the last.
+"""
 SCHEDULE_PATHS = ("/maintenance/schedule", "/master/maintenance/schedule")
 ROLES_PATHS = ("/roles", "/master/roles")
 AGENTS_PATHS = ("/slaves", "/master/slaves")
@@ -54,48 +57,50 @@ _REDIRECTS_MAX = 3
 
 
 def agent_paths(agent_id: str) -> tuple[str, ...]:
-    """Where a master shows that agent."""
+    """Return the master's URL paths that describe one agent."""
     query = urlencode({"slave_id": agent_id})
     return tuple(f"{path}?{query}" for path in AGENTS_PATHS)
 
 
 class Unreadable(EtcdMesosError):
-    """Nothing could be read; the text says why."""
+    """A read from a master or agent failed.  The message says why."""
 
 
 class NotThere(Unreadable):
-    """The master has none of the paths: it is an older one, or no master."""
+    """Every path returned 404: the master is too old, or the server is not a master."""
 
 
 class Reading(Protocol[T_co]):
-    """Makes sense of a body that comes in pieces."""
+    """Parses a response body block by block."""
 
     def feed(self, data: bytes, /) -> None:
-        """Take in the next bytes.  Raises KeyError, TypeError, ValueError or RecursionError, as
-        `result` does, when they make no sense."""
+        """Parse the next block.
+
+        On malformed input, this and `result` raise KeyError, TypeError, ValueError or
+        RecursionError.
+        """
         ...
 
     def result(self) -> T_co:
-        """What was read."""
+        """Return the parsed value."""
         ...
 
 
 @frozen(kw_only=True)
 class StateLimits:
-    """`seconds` for one reading; `body_bytes` of the answer, of which no more than a piece is
-    held."""
+    """The timeout and maximum body size of one read.  The body is streamed, not buffered."""
 
     seconds: float = 20.0
     body_bytes: int = 1024 * 1024 * 1024
 
 
 def authorization_header(credentials: Credentials | None) -> Mapping[str, str]:
-    """The header for one request: the secret may have changed since the last one."""
+    """Build the Authorization header.  Call this per request, because the secret may change."""
     return {} if credentials is None else {"Authorization": credentials.authorization()}
 
 
 class MasterReader:
-    """Reads, one thing at a time; `close` from another thread ends what is under way."""
+    """Reads from the leading master, one request at a time.  Another thread may `close` it."""
 
     def __init__(
         self,
@@ -105,7 +110,6 @@ class MasterReader:
         limits: StateLimits | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`tls_identity` is for masters with HTTPS."""
         self._detector = detector
         self._tls_identity = tls_identity
         self._limits = limits or StateLimits()
@@ -113,13 +117,13 @@ class MasterReader:
         self._cancellation = Cancellation()
 
     def read(self, paths: Sequence[str], reading: Reading[T]) -> T:
-        """What the leading master has at the first of `paths` that it knows.
+        """Fetch and parse the first of `paths` that exists on the leading master.
 
-        Takes `limits.seconds` at most (resolving the master's name comes on top).  Raises
-        Unreadable, as NotThere when it knows none of them.
+        Takes at most `limits.seconds`, plus name resolution.  Raises Unreadable, or its subclass
+        NotThere if no path exists.
         """
         try:
-            self._feed(paths, reading)
+            self._fetch(paths, reading)
             return reading.result()
         except (NotSent, AnswerLost, BadUsage) as error:
             raise Unreadable(str(error)) from error
@@ -129,48 +133,53 @@ class MasterReader:
     def state(self, framework_name: str, role: str) -> MasterState:
         """Read the master's state, and the volumes and quota of `role`.  Raises Unreadable."""
         state = self.read(STATE_PATHS, StateParser(framework_name, role))
-        if role != "*":  # which has neither
+        if role != "*":  # the default role has no volumes or quota
             with contextlib.suppress(NotThere):
                 agents = self.read(AGENTS_PATHS, OffersParser(role))
                 state = evolve(state, idle_volumes=only_volumes(agents))
-            with contextlib.suppress(Unreadable):  # it only explains what happens
-                left = self.read(ROLES_PATHS, QuotaParser(role))
-                state = evolve(state, quota_left=left)
+            with contextlib.suppress(Unreadable):  # the quota is only used for diagnostics
+                quota_left = self.read(ROLES_PATHS, QuotaParser(role))
+                state = evolve(state, quota_left=quota_left)
         return state
 
     def close(self) -> None:
-        """Give up what is under way, and what may come.  Does not block."""
+        """Cancel the current read and all future reads, without blocking."""
         self._cancellation.cancel()
 
-    def _feed(self, given: Sequence[str], reading: Reading[object]) -> None:
+    def _fetch(self, candidate_paths: Sequence[str], parser: Reading[object]) -> None:
+        """Stream a response into `parser`.  Follow redirects, and try the next path after a 404."""
         deadline = time.monotonic() + self._limits.seconds
         leading = self._detector.leading()
         if leading is None:
             raise Unreadable(self._detector.why_none())
-        address, paths, redirects = MasterAddress.parse(leading), list(given), 0
+        address = MasterAddress.parse(leading)
+        paths = list(candidate_paths)
+        redirects = 0
         while True:
-            with self._asked(address, paths[0], deadline) as answer:
-                if answer.status == 200:
-                    self._read_body(address, answer, reading)
+            with self._get(address, paths[0], deadline) as response:
+                if response.status == 200:
+                    self._read_body(address, response, parser)
                     return
-                if answer.status == 404 and len(paths) > 1:
+                if response.status == 404 and len(paths) > 1:
                     paths.pop(0)
-                elif answer.status == 404:
-                    raise NotThere(f"{address} answered {answer.told()}")
-                elif answer.status == 307 and redirects < _REDIRECTS_MAX:
+                elif response.status == 404:
+                    raise NotThere(f"{address} answered {response.told()}")
+                elif response.status == 307 and redirects < _REDIRECTS_MAX:
                     redirects += 1
-                    address = address.redirected(answer.headers.get("location", ""))
-                elif answer.status == 307:
+                    address = address.redirected(response.headers.get("location", ""))
+                elif response.status == 307:
                     raise Unreadable(
                         f"redirected more than {_REDIRECTS_MAX} times, last by {address}"
                     )
                 else:
-                    said = f"{address} answered {answer.told()}"
-                    raise Unreadable(said + remedy(answer.status))
+                    message = f"{address} answered {response.told()}"
+                    raise Unreadable(message + remedy(response.status))
 
     @contextlib.contextmanager
-    def _asked(self, address: MasterAddress, path: str, deadline: float) -> Iterator[Response]:
-        limits, answered = Limits(total=deadline - time.monotonic()), False
+    def _get(self, address: MasterAddress, path: str, deadline: float) -> Iterator[Response]:
+        """Send a GET request and yield its response.  Add TLS hints to connection errors."""
+        limits = Limits(total=deadline - time.monotonic())
+        answered = False
         try:
             with (
                 calling(address),
@@ -184,10 +193,10 @@ class MasterReader:
                     },
                     cancellation=self._cancellation,
                     tls_identity=self._tls_identity,
-                ) as answer,
+                ) as response,
             ):
                 answered = True
-                yield answer
+                yield response
         except NotSent as error:
             raise NotSent(f"{error}{untrusted(str(error))}") from error
         except AnswerLost as error:
@@ -195,17 +204,17 @@ class MasterReader:
             raise AnswerLost(f"{error}{hint}") from error
 
     def _read_body(
-        self, address: MasterAddress, answer: Response, reading: Reading[object]
+        self, address: MasterAddress, response: Response, parser: Reading[object]
     ) -> None:
         received = 0
         try:
-            for block in answer.blocks():
+            for block in response.blocks():
                 received += len(block)
                 if received > self._limits.body_bytes:
                     raise Unreadable(
                         f"the state of {address} is larger than {self._limits.body_bytes} bytes"
                     )
-                reading.feed(block)
+                parser.feed(block)
         except RequestFailed as error:
             reason = f"the state of {address} was truncated after {received} bytes: {error}"
             raise Unreadable(reason) from error

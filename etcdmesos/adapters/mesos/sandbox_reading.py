@@ -1,6 +1,6 @@
 """Reads files in sandboxes through the agents' HTTP interface, and changes nothing.
 
-The master tells where each agent listens.
+Each agent's address is looked up at the master.
 """
 
 from __future__ import annotations
@@ -34,33 +34,33 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 T = TypeVar("T")
 
 SECONDS = 5.0
-"""For each question, to the master and to an agent."""
+"""Seconds allowed for each request to the master or an agent."""
 
 
 DOWNLOAD = Limits(idle=30.0, total=3600.0)
 
 
 PIECE_BYTES = 16 * 1024
-"""Of a file, in one answer; agents give no more than four times that."""
+"""The bytes of a file that one request reads.  Agents return at most four times as much."""
 
 
 LOOKED_THROUGH = 16 * PIECE_BYTES
-"""Of a file, for lines that are no noise."""
+"""How far back from the end of a file to search for lines that are not noise."""
 
 
-_ANSWER_BYTES = 8 * PIECE_BYTES
-"""In JSON a byte may take six."""
+_MAX_RESPONSE_BYTES = 8 * PIECE_BYTES
+"""The response size limit.  JSON escaping can expand one byte to six."""
 
 
 _CLOSE_SECONDS = 2.0
 
 
-_REFUSALS = {
+_STATUS_HINTS = {
     401: "it rejects -mesos-authentication-principal and its secret",
     403: "its ACL access_sandboxes must allow this request",
     404: "the file is gone",
 }
-"""What the answers of agents mean, and what can be done about them."""
+"""An explanation for each HTTP error status of an agent."""
 
 
 class Missing(Unreadable):
@@ -69,15 +69,15 @@ class Missing(Unreadable):
 
 @frozen(kw_only=True)
 class Piece:
-    """Some of a file."""
+    """A part of a file."""
 
     text: str
     end: int
-    """In bytes: where the file goes on."""
+    """The byte offset at which the next chunk starts."""
 
 
 class Sandboxes:
-    """Those of one framework.  May be asked by several threads; `close` ends what is under way."""
+    """Reads a framework's sandboxes.  Thread-safe, and `close` cancels reads in progress."""
 
     def __init__(
         self,
@@ -86,8 +86,8 @@ class Sandboxes:
         credentials: Credentials | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`tls_identity` we are where Mesos speaks HTTPS."""
-        self._detector, self._tls_identity = detector, tls_identity
+        self._detector = detector
+        self._tls_identity = tls_identity
         self._credentials = credentials
         self._master = MasterReader(
             detector,
@@ -104,36 +104,39 @@ class Sandboxes:
         offset: int | None = None,
         noise: re.Pattern[str] | None = None,
     ) -> Piece:
-        """PIECE_BYTES of a file from `offset` on, or without one its last whole lines.
+        """Read one chunk of a file from `offset`, or its last whole lines if `offset` is None.
 
-        What matches `noise` is left out; if that leaves little, earlier lines come, too.  Raises
-        Unreadable, as Missing when there is no such file.
+        Text that matches `noise` is removed.  If little of the tail remains, earlier lines are
+        added.  Raises Unreadable, or its subclass Missing if the file does not exist.
         """
-        agent = self._agent(agent_id)
+        agent = self._agent_address(agent_id)
         if offset is not None:
-            piece = self._piece(agent, path, offset)
-            return evolve(piece, text=_without(noise, piece.text))
-        size, _ = self._asked(agent, path, -1)
+            chunk = self._read_chunk(agent, path, offset)
+            return evolve(chunk, text=_strip_noise(noise, chunk.text))
+        size, _ = self._read_bytes(agent, path, -1)
         begin = max(0, size - PIECE_BYTES)
-        last = self._piece(agent, path, begin)
-        text = last.text
+        last_chunk = self._read_chunk(agent, path, begin)
+        text = last_chunk.text
         while True:
-            told = _without(noise, text.partition("\n")[2] if begin else text)
-            enough = noise is None or len(told) > PIECE_BYTES // 2
+            # Drop the first line, which may be partial, unless it starts the file.
+            filtered = _strip_noise(noise, text.partition("\n")[2] if begin else text)
+            enough = noise is None or len(filtered) > PIECE_BYTES // 2
             if enough or not begin or size - begin > LOOKED_THROUGH:
-                return evolve(last, text=told)
+                return evolve(last_chunk, text=filtered)
             end, begin = begin, max(0, begin - PIECE_BYTES)
-            data = self._asked(agent, path, begin)[1][: end - begin]
+            data = self._read_bytes(agent, path, begin)[1][: end - begin]
             text = data.decode(errors="replace") + text
 
     def entries(self, agent_id: str, path: str) -> tuple[str, ...]:
-        """Return the names in a folder.  Raises Unreadable, as Missing for an unknown path."""
+        """Return the names in a folder.  Raises Unreadable, or Missing for an unknown path."""
         query = urlencode({"path": path})
-        return self._get_json(self._agent(agent_id), f"/files/browse?{query}", _parse_listing)
+        return self._get_json(
+            self._agent_address(agent_id), f"/files/browse?{query}", _parse_listing
+        )
 
     def download(self, agent_id: str, path: str) -> Generator[bytes, None, None]:
-        """A whole file, block by block.  Raises Unreadable, also while it is read."""
-        agent = self._agent(agent_id)
+        """Yield a whole file block by block.  May raise Unreadable at any block."""
+        agent = self._agent_address(agent_id)
         try:
             with request(
                 "GET",
@@ -142,41 +145,44 @@ class Sandboxes:
                 headers=authorization_header(self._credentials),
                 cancellation=self._cancellation,
                 tls_identity=self._tls_identity,
-            ) as answer:
-                _check(agent, answer)
-                yield from answer.blocks()
+            ) as response:
+                _raise_for_status(agent, response)
+                yield from response.blocks()
         except (RequestFailed, BadUsage) as error:
-            raise _no_answer(agent, error) from error
+            raise _unreachable_error(agent, error) from error
 
     def close(self) -> None:
-        """Give up what is under way, and what may come.  Does not block."""
+        """Cancel the current reads and all future reads, without blocking."""
         self._master.close()
         self._cancellation.cancel()
 
-    def _agent(self, agent_id: str) -> MasterAddress:
-        # Certificates are for names.
+    def _agent_address(self, agent_id: str) -> MasterAddress:
+        """Look up the agent's address at the master.  Raises Unreadable."""
+        # With HTTPS, use the agent's hostname, because certificates are issued for names.
         secure = (self._detector.leading() or "").startswith("https://")
-        found = self._master.read(
+        address = self._master.read(
             agent_paths(agent_id), AgentAddressParser(agent_id, by_name=secure)
         )
-        if not found:
+        if not address:
             raise Unreadable(f"agent {agent_id} is not connected to the master")
         try:
-            return evolve(MasterAddress.parse(found), secure=secure)
+            return evolve(MasterAddress.parse(address), secure=secure)
         except BadUsage as error:
             raise Unreadable(f"agent {agent_id}: {error}") from None
 
-    def _piece(self, agent: MasterAddress, path: str, offset: int) -> Piece:
-        _, data = self._asked(agent, path, offset)
-        if len(data) == PIECE_BYTES:  # there is more: the last line may be half of one
+    def _read_chunk(self, agent: MasterAddress, path: str, offset: int) -> Piece:
+        _, data = self._read_bytes(agent, path, offset)
+        if len(data) == PIECE_BYTES:  # a full chunk may end in the middle of a line
             data = data[: data.rfind(b"\n") + 1] or data
         return Piece(text=data.decode(errors="replace"), end=offset + len(data))
 
-    def _asked(self, agent: MasterAddress, path: str, offset: int) -> tuple[int, bytes]:
-        """The offset and the data of an agent's answer to /files/read; for the offset -1 that is
-        the file's size, and nothing."""
+    def _read_bytes(self, agent: MasterAddress, path: str, offset: int) -> tuple[int, bytes]:
+        """Call the agent's /files/read, and return the offset and data of the response.
+
+        For the offset -1, the agent returns the file's size and no data.
+        """
         query = urlencode({"path": path, "offset": offset, "length": PIECE_BYTES})
-        return self._get_json(agent, f"/files/read?{query}", _parse_piece)
+        return self._get_json(agent, f"/files/read?{query}", _parse_chunk)
 
     def _get_json(self, agent: MasterAddress, target: str, parse: Callable[[Any], T]) -> T:
         """Request `target` from the agent, and `parse` its JSON.  Raises Unreadable."""
@@ -188,18 +194,18 @@ class Sandboxes:
                 headers={"Accept": "application/json", **authorization_header(self._credentials)},
                 cancellation=self._cancellation,
                 tls_identity=self._tls_identity,
-            ) as answer:
-                _check(agent, answer)
-                # Agents pass on bytes that are no text.
-                text = answer.body(_ANSWER_BYTES).decode("utf-8", "surrogateescape")
+            ) as response:
+                _raise_for_status(agent, response)
+                # Agents copy the file's bytes into the JSON even if they are not valid UTF-8.
+                text = response.body(_MAX_RESPONSE_BYTES).decode("utf-8", "surrogateescape")
                 return parse(json.loads(text))
         except (RequestFailed, BadUsage) as error:
-            raise _no_answer(agent, error) from error
+            raise _unreachable_error(agent, error) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
             raise Unreadable(f"the response from agent {agent.place} cannot be read") from error
 
 
-def _parse_piece(body: Any) -> tuple[int, bytes]:
+def _parse_chunk(body: Any) -> tuple[int, bytes]:
     return int(body["offset"]), body["data"].encode("utf-8", "surrogateescape")
 
 
@@ -207,24 +213,24 @@ def _parse_listing(body: Any) -> tuple[str, ...]:
     return tuple(entry["path"].rpartition("/")[2] for entry in body)
 
 
-def _no_answer(agent: MasterAddress, error: Exception) -> Unreadable:
+def _unreachable_error(agent: MasterAddress, error: Exception) -> Unreadable:
     return Unreadable(f"agent {agent.place} does not answer: {error}{untrusted(str(error))}")
 
 
-def _check(agent: MasterAddress, answer: Response) -> None:
-    """Raises Unreadable unless the agent sends the file."""
-    if answer.status != 200:
-        why = _REFUSALS.get(answer.status) or answer.excerpt()
-        kind = Missing if answer.status == 404 else Unreadable
-        raise kind(f"agent {agent.place} answered {answer.status}: {why}")
+def _raise_for_status(agent: MasterAddress, response: Response) -> None:
+    """Raise Missing for a 404, and Unreadable for any other status except 200."""
+    if response.status != 200:
+        reason = _STATUS_HINTS.get(response.status) or response.excerpt()
+        error_class = Missing if response.status == 404 else Unreadable
+        raise error_class(f"agent {agent.place} answered {response.status}: {reason}")
 
 
-def _without(noise: re.Pattern[str] | None, text: str) -> str:
+def _strip_noise(noise: re.Pattern[str] | None, text: str) -> str:
     return text if noise is None else noise.sub("", text)
 
 
 class LastWordsReader(Port):
-    """A CommandPort: what executors wrote last that never spoke to their agents."""
+    """A CommandPort that reads the end of stderr for executors that died before subscribing."""
 
     carries_out = (ReadLastWords,)
     harmless = carries_out
@@ -241,8 +247,8 @@ class LastWordsReader(Port):
         assert isinstance(command, ReadLastWords)
         status = command.status
         path = f"{virtual_sandbox_path(command.framework_id, status.executor_id)}/stderr"
-        words = summarize_stderr(self._sandboxes.read(status.agent_id, path).text)
-        return LastWordsRead(member=command.member, status=status, text=words)
+        summary = summarize_stderr(self._sandboxes.read(status.agent_id, path).text)
+        return LastWordsRead(member=command.member, status=status, text=summary)
 
 
 class SandboxLister(Port):

@@ -1,9 +1,9 @@
-"""The Mesos scheduler port: carries out the controller's Mesos commands, posts what Mesos says.
+"""The scheduler's Mesos port: it executes the controller's commands and posts Mesos events.
 
-Commands run on one thread, in the order they were submitted, each under the subscription that was
-current at that moment: after it ended they fail, and never slip into a newer one.  Subscribing
-again, acknowledging, answering offers: all of that is the controller's to command.  Done here
-unasked is only to decline inverse offers that cannot be read, and to acknowledge operations.
+Commands run in order on one thread.  Each uses the subscription that was current when it was
+submitted, and fails if that has ended.  The controller decides when to resubscribe, acknowledge
+updates and answer offers.  On its own, the port only declines malformed inverse offers and
+acknowledges operation statuses.
 """
 
 from __future__ import annotations
@@ -60,17 +60,16 @@ _OPERATION_FEEDBACK = "AGENT_OPERATION_FEEDBACK"
 
 
 class MesosScheduler(Port):
-    """A CommandPort for one framework.
+    """A CommandPort that connects one framework to the leading master.
 
-    Subscribe ends in Subscribed, Disconnected or FrameworkRefused, within
-    `limits.subscribe_seconds` of its turn.  Every other command ends, within twice
-    `limits.call_seconds` of being submitted, in CommandDone (the master took the call),
-    CommandFailed (not subscribed, not reached, refused) or CommandUnknown (the answer was lost).
-    Resolving the master's name, if it is no address, comes on top; and for a launch that reserves
-    resources, half of `limits.call_seconds` for each agent, to read its capabilities.
+    Subscribe results in Subscribed, Disconnected or FrameworkRefused within
+    `limits.subscribe_seconds` of leaving the queue.  An established subscription ends with exactly
+    one Disconnected, which is its last event.
 
-    An established subscription ends in exactly one Disconnected, after which nothing of it is
-    posted any more.
+    Any other command results in CommandDone (accepted), CommandFailed (not subscribed, unreachable
+    or rejected) or CommandUnknown (response lost).  This takes at most twice `limits.call_seconds`,
+    plus name resolution.  A launch that reserves resources may take another half of
+    `limits.call_seconds` per agent, to read its capabilities.
     """
 
     carries_out = (
@@ -100,58 +99,59 @@ class MesosScheduler(Port):
         limits: Limits | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """Connects to nothing yet: that takes a Subscribe.  `tls_identity` is for masters with
-        HTTPS."""
+        """Create the port.  It does not connect until it receives a Subscribe command."""
         super().__init__(post, OrderedWorker("mesos-calls"))
         self._tls_identity = tls_identity
         self._detector = detector
         self._framework = framework
         self._credentials = credentials
         self._limits = limits or Limits()
-        reading = StateLimits(seconds=self._limits.call_seconds / 2)
+        read_limits = StateLimits(seconds=self._limits.call_seconds / 2)
         self._reader = MasterReader(
-            detector, credentials=credentials, limits=reading, tls_identity=tls_identity
+            detector, credentials=credentials, limits=read_limits, tls_identity=tls_identity
         )
         self._lock = threading.Lock()
         self._subscription: Subscription | None = None
         self._subscription_events: SubscriptionEvents | None = None
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once and does not raise."""
+        """Start `command` without blocking or raising."""
         if isinstance(command, Subscribe):
             try:
                 self._subscribe(command)
             except WorkerClosed:
                 self._post(Disconnected(reason="the Mesos adapter is closed"))
             return
-        with self._lock:  # so that none slips into a newer subscription
+        with self._lock:  # bind the command to the current subscription, never a newer one
             subscription = self._subscription
-            self._begin(command, lambda: _call(subscription, command, self._reader))
+            self._begin(command, lambda: _send_command(subscription, command, self._reader))
 
     def close(self) -> None:
-        """End the subscription, not the framework, and all threads.  Takes 4 s at the very most."""
+        """End the subscription and all threads within 4 s.  The framework stays registered."""
         super().close()
         if self._subscription is not None:
             self._subscription.join(_CLOSE_SECONDS)
 
     def _interrupt_commands(self) -> None:
         self._reader.close()
-        self._end("the Mesos adapter was closed")
+        self._end_subscription("the Mesos adapter was closed")
 
     def master_changed(self, leading: str) -> None:
-        """End a subscription that was begun when another master than `leading` (host:port) led.
+        """End the subscription if it started under a different leader than `leading`.
 
-        The old one may live on, cut off from the others.  Callable from any thread, at once.
+        The old leader may be partitioned from the other masters and keep the stream open.  This
+        method is thread-safe and does not block.
         """
         with self._lock:
             subscription = self._subscription
         if subscription is not None and subscription.leading not in (None, leading):
-            self._end(f"the leading Mesos master is {leading} now")
+            self._end_subscription(f"the leading Mesos master is {leading} now")
 
     # Subscribing
 
     def _subscribe(self, command: Subscribe) -> None:
-        self._end("closed in favour of a new subscription")
+        """Replace the current subscription, and queue the start of the new one."""
+        self._end_subscription("closed in favour of a new subscription")
         events = SubscriptionEvents(
             self._post,
             lambda offer_ids: self._decline_inverse(subscription, offer_ids),
@@ -168,10 +168,10 @@ class MesosScheduler(Port):
         )
         with self._lock:
             superseded = self._subscription
-            self._worker.do(lambda: self._start(subscription, events, superseded))
+            self._worker.do(lambda: self._start_subscription(subscription, events, superseded))
             self._subscription, self._subscription_events = subscription, events
 
-    def _end(self, reason: str) -> None:
+    def _end_subscription(self, reason: str) -> None:
         """End the current subscription, if any, and post its Disconnected."""
         with self._lock:
             subscription, events = self._subscription, self._subscription_events
@@ -179,7 +179,7 @@ class MesosScheduler(Port):
             subscription.stop(reason=reason)
             events.ended(reason)
 
-    def _start(
+    def _start_subscription(
         self,
         subscription: Subscription,
         events: SubscriptionEvents,
@@ -202,22 +202,25 @@ class MesosScheduler(Port):
     ) -> None:
         logger.debug("declining inverse offers", extra={"offers": [str(o) for o in offer_ids]})
 
-        self._call_quietly(subscription, subscription.declineInverseOffer, list(offer_ids))
+        self._call_best_effort(subscription, subscription.declineInverseOffer, list(offer_ids))
 
     def _acknowledge_operation(self, subscription: Subscription, status: Mapping[str, Any]) -> None:
-        """Mesos repeats it until then, and does not call its agent drained.  How it went is in the
-        status of the task that follows."""
-        named = ("operation_id", "agent_id", "resource_provider_id")
-        about = {name: status[name] for name in named if name in status}
-        body = {**about, "uuid": status["uuid"]["value"]}
-        self._call_quietly(
+        """Acknowledge an operation status.
+
+        Until then, Mesos resends the status and does not consider the agent drained.  The
+        controller learns the outcome from the task's next status update.
+        """
+        id_fields = ("operation_id", "agent_id", "resource_provider_id")
+        ids = {name: status[name] for name in id_fields if name in status}
+        body = {**ids, "uuid": status["uuid"]["value"]}
+        self._call_best_effort(
             subscription, subscription.send_call, "ACKNOWLEDGE_OPERATION_STATUS", body
         )
 
-    def _call_quietly(
+    def _call_best_effort(
         self, subscription: Subscription, method: Callable[..., None], *arguments: object
     ) -> None:
-        """A call that Mesos asks for again if it does not arrive."""
+        """Queue a call, and only log a failure.  Mesos repeats the event that prompted the call."""
 
         def call() -> None:
             try:
@@ -231,8 +234,10 @@ class MesosScheduler(Port):
             logger.debug("the adapter is closed: dropping a call")
 
 
-def _call(subscription: Subscription | None, command: Command, reader: MasterReader) -> Event:
-    """Make the call that `command` stands for.  Raises NotSent or AnswerLost."""
+def _send_command(
+    subscription: Subscription | None, command: Command, reader: MasterReader
+) -> Event:
+    """Send the Mesos call for `command`.  Raises NotSent or AnswerLost."""
     if subscription is None:
         raise NotSent("not subscribed")
     call = subscription.call
@@ -242,46 +247,48 @@ def _call(subscription: Subscription | None, command: Command, reader: MasterRea
             raise NotSent("there is no task to launch")
         case Launch(offer_ids=offer_ids, tasks=tasks):
             infos = [task_info(task, subscription.framework_id or "") for task in tasks]
-            capable = _with_feedback(reader, tasks) if subscription.operation_feedback else ()
-            first = [
-                _with_id(operation, task) if task.agent_id in capable else operation
+            feedback_agents = (
+                _agents_with_feedback(reader, tasks) if subscription.operation_feedback else ()
+            )
+            preparations = [
+                _with_id(operation, task) if task.agent_id in feedback_agents else operation
                 for task in tasks
                 for operation in (
-                    *_operation("RESERVE", "resources", task.reserve),
-                    *_operation("CREATE", "volumes", task.create),
+                    *_operation_if_any("RESERVE", "resources", task.reserve),
+                    *_operation_if_any("CREATE", "volumes", task.create),
                 )
             ]
-            if not first:
-                call(subscription.launchTasks, _ids(offer_ids), infos)
+            if not preparations:
+                call(subscription.launchTasks, _ids_json(offer_ids), infos)
             else:
                 launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
-                _accept(subscription, offer_ids, [*first, launch])
+                _accept_offers(subscription, offer_ids, [*preparations, launch])
         case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
             operations = [
-                *_operation("DESTROY", "volumes", volumes),
-                *_operation("UNRESERVE", "resources", reserved),
+                *_operation_if_any("DESTROY", "volumes", volumes),
+                *_operation_if_any("UNRESERVE", "resources", reserved),
             ]
-            _accept(subscription, offer_ids, operations)
+            _accept_offers(subscription, offer_ids, operations)
         case Decline(offer_ids=offer_ids, refuse_seconds=seconds):
-            call(subscription.declineOffer, _ids(offer_ids), {"refuse_seconds": seconds})
+            call(subscription.declineOffer, _ids_json(offer_ids), {"refuse_seconds": seconds})
         case AcceptInverseOffers(offer_ids=offer_ids):
-            call(subscription.acceptInverseOffers, _ids(offer_ids))
+            call(subscription.acceptInverseOffers, _ids_json(offer_ids))
         case Suppress():
             call(subscription.suppressOffers)
         case Revive():
             call(subscription.reviveOffers)
         case Acknowledge(status=status):
-            # Without a uuid there is nothing to acknowledge: the master speaks for itself.
+            # Updates that the master generates have no uuid, and need no acknowledgement.
             if status.uuid:
                 call(subscription.acknowledgeStatusUpdate, _acknowledgement(status))
         case Reconcile(tasks=tasks):
             # pymesos drops the agent ids, and the master then says UNKNOWN for UNREACHABLE.
-            listed = [_task_on_agent(task_id, agent_id) for task_id, agent_id in tasks]
-            call(subscription.send_call, "RECONCILE", {"tasks": listed})
+            references = [_task_reference(task_id, agent_id) for task_id, agent_id in tasks]
+            call(subscription.send_call, "RECONCILE", {"tasks": references})
         case Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
             # pymesos sends no agent id, and a master that has failed over then cannot pass it on.
             policy = {"grace_period": {"nanoseconds": int(seconds * 1e9)}}
-            body = {**_task_on_agent(task_id, agent_id), "kill_policy": policy}
+            body = {**_task_reference(task_id, agent_id), "kill_policy": policy}
             call(subscription.send_call, "KILL", body)
         case Shutdown(executor_id=executor_id, agent_id=agent_id):
             body = {"executor_id": {"value": executor_id}, "agent_id": {"value": agent_id}}
@@ -300,18 +307,22 @@ def _call(subscription: Subscription | None, command: Command, reader: MasterRea
     return CommandDone(command=command)
 
 
-def _operation(kind: str, what: str, resources: Sequence[Resource]) -> list[dict[str, Any]]:
-    """One operation on all `resources`; none if there are none."""
+def _operation_if_any(
+    kind: str, field_name: str, resources: Sequence[Resource]
+) -> list[dict[str, Any]]:
+    """Return a list with one offer operation on `resources`, or [] if there are none."""
     if not resources:
         return []
-    return [{"type": kind, kind.lower(): {what: [one.to_json() for one in resources]}}]
+    return [
+        {"type": kind, kind.lower(): {field_name: [resource.to_json() for resource in resources]}}
+    ]
 
 
-def _with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
-    """The agents, of those where `tasks` need operations, that are known to report on operations.
+def _agents_with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
+    """Return the agents that support operation feedback, among those where `tasks` need operations.
 
-    The master drops an operation that has an id if its agent cannot.  Offers do not show an agent's
-    capabilities, and these change when it is restarted, so they are read for each launch.
+    The master drops an operation with an id if the agent lacks this capability.  Offers do not list
+    capabilities, and an agent restart can change them, so they are read for each launch.
     """
     capable = set()
     try:
@@ -325,29 +336,29 @@ def _with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
 
 
 def _with_id(operation: Mapping[str, Any], task: Task) -> dict[str, Any]:
-    """`operation` with an id, so that Mesos reports its result."""
+    """Return `operation` with an id, so that Mesos reports its result."""
     return {**operation, "id": {"value": f"{operation['type'].lower()}-{task.id}"}}
 
 
-def _accept(
+def _accept_offers(
     subscription: Subscription, offer_ids: Sequence[str], operations: Sequence[dict[str, Any]]
 ) -> None:
-    """What is left of the offers comes again at once."""
+    """Accept the offers with `operations`.  Unused resources may be offered again at once."""
     filters = {"refuse_seconds": 0}
-    body = {"offer_ids": _ids(offer_ids), "operations": operations, "filters": filters}
+    body = {"offer_ids": _ids_json(offer_ids), "operations": operations, "filters": filters}
     subscription.call(subscription.send_call, "ACCEPT", body)
 
 
-def _ids(values: Sequence[str]) -> list[dict[str, str]]:
+def _ids_json(values: Sequence[str]) -> list[dict[str, str]]:
     return [{"value": value} for value in values]
 
 
-def _task_on_agent(task_id: str, agent_id: str) -> dict[str, Any]:
-    named: dict[str, Any] = {"task_id": {"value": task_id}}
+def _task_reference(task_id: str, agent_id: str) -> dict[str, Any]:
+    reference: dict[str, Any] = {"task_id": {"value": task_id}}
     if agent_id:
-        named["agent_id"] = {"value": agent_id}
-    return named
+        reference["agent_id"] = {"value": agent_id}
+    return reference
 
 
 def _acknowledgement(status: TaskStatus) -> dict[str, Any]:
-    return {**_task_on_agent(status.task_id, status.agent_id), "uuid": status.uuid}
+    return {**_task_reference(status.task_id, status.agent_id), "uuid": status.uuid}

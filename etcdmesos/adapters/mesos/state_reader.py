@@ -23,15 +23,15 @@ _CLOSE_SECONDS = 2.0
 
 
 def wall_clock() -> float:
-    """Unix time at 0 on the clock of the controller's loop."""
+    """Return the offset that converts the controller's monotonic time to Unix time."""
     return datetime.now(UTC).timestamp() - time.monotonic()
 
 
 class MasterStateReader(Port):
-    """A CommandPort for what is only read.
+    """A CommandPort that reads the master's state and maintenance schedule.
 
-    Each ends in its event or in CommandFailed within three times `limits.seconds` of being
-    submitted (resolving the master's name comes on top).
+    Each command results in its event or in CommandFailed within three times `limits.seconds`, plus
+    name resolution.
     """
 
     carries_out = (ReadMasterState, ReadMaintenance)
@@ -49,8 +49,7 @@ class MasterStateReader(Port):
         limits: StateLimits | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`framework_name`: the frameworks of this name are what the state is read for.  `role`:
-        the one that gets offers.  `tls_identity` is for masters with HTTPS."""
+        """Prepare to read the frameworks named `framework_name`, and the resources of `role`."""
         super().__init__(post, OrderedWorker("mesos-state"))
         self._framework_name = framework_name
         self._role = role

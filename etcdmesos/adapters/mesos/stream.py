@@ -1,11 +1,10 @@
-"""The answer to one SUBSCRIBE, read off its socket: pymesos' Connection with a linear-time read.
+"""Reads the response to one SUBSCRIBE from its socket, and decodes it into events.
 
-It turns bytes into events, or into the reason why there are none (any more).  What an event means,
-deadlines and threads are `connection`'s.
+The `connection` module interprets the events, and owns the deadlines and threads.
 
-Importing pymesos installs a SIGINT handler, and a handler for its log on stderr.  Both belong to
-the program, so they are taken back here.  Import this on the main thread, as signal handlers
-demand.
+Importing pymesos installs a SIGINT handler and a log handler for stderr.  This module removes both,
+because they are the program's choice.  Import it on the main thread, the only thread that may set
+signal handlers.
 """
 
 from __future__ import annotations
@@ -41,39 +40,40 @@ from http_parser.http import HttpParser
 logger = get_logger(__name__)
 
 
-def _give_back_sigint() -> None:
-    # Whoever imported pymesos first: its handler is only replaced while it still is the one.
+def _restore_sigint_handler() -> None:
+    # The program may have imported pymesos earlier and then set its own handler.  Keep that one.
     if signal.getsignal(signal.SIGINT) is process._handle_sigint:
-        before = process._prev_handler
-        signal.signal(signal.SIGINT, signal.SIG_DFL if before is None else before)
+        previous = process._prev_handler
+        signal.signal(signal.SIGINT, signal.SIG_DFL if previous is None else previous)
 
 
-def _give_back_logging() -> None:
+def _silence_pymesos_logging() -> None:
     logger = logging.getLogger("pymesos")  # noqa: TID251
     logger.removeHandler(pymesos.handler)
-    # It logs whole events and tracebacks of ordinary disconnections; ours say the same in a line.
+    # pymesos logs whole events, and tracebacks for ordinary disconnections.  The adapter logs one
+    # line instead.
     logger.setLevel(logging.CRITICAL)
 
 
-_give_back_sigint()
-_give_back_logging()
+_restore_sigint_handler()
+_silence_pymesos_logging()
 
 
-_REFUSAL_BYTES_MAX = 4096
-_CONNECTING = Limits(total=5.0)
-_NOT_NOW = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_MAX_ERROR_BODY_BYTES = 4096
+_CONNECT_LIMITS = Limits(total=5.0)
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class StreamEnded(EtcdMesosError):
-    """There is no event stream (any more); the text says why."""
+    """The event stream has ended or could not be opened.  The message says why."""
 
 
 class NotReady(StreamEnded):
-    """A master that is about to lead, or to finish its recovery, takes nobody yet (503)."""
+    """The master responded with 503, because it is still being elected or recovering."""
 
 
 class Redirected(EtcdMesosError):
-    """This master does not lead, `address` does."""
+    """The master is not the leader, and redirected to `address`."""
 
     def __init__(self, address: MasterAddress) -> None:
         super().__init__(f"redirected to {address}")
@@ -81,7 +81,7 @@ class Redirected(EtcdMesosError):
 
 
 class StreamReader(Protocol):
-    """Whom an event stream serves; pymesos calls it the connection's callback."""
+    """The consumer of an event stream.  pymesos calls it the connection's callback."""
 
     stream_id: str | None
 
@@ -102,7 +102,7 @@ class EventStream(Connection):  # type: ignore[misc]
 
     peer = "master"
     fenced = True
-    """Whether the answer must carry a Mesos-Stream-Id: a master's does, an agent's does not."""
+    """Whether the peer is a master, which must send a Mesos-Stream-Id.  An agent sends none."""
 
     def __init__(
         self,
@@ -111,32 +111,36 @@ class EventStream(Connection):  # type: ignore[misc]
         tls_identity: IdentityProvider | None = None,
         cancellation: Cancellation | None = None,
     ) -> None:
-        """Connect, over HTTPS as `tls_identity`.  Raises StreamEnded when that fails."""
+        """Connect to `address`, using `tls_identity` for HTTPS.  Raises StreamEnded on failure."""
         self._address = address
         self._callback = reader
         self._parser = HttpParser()
         self._decoder = RecordIoDecoder()
-        self._refusal = b""
+        self._error_body = b""
         self._stream_id: str | None = None
         self._request = reader.gen_request()
         self.records = 0
-        self._opened = contextlib.ExitStack()
-        opening = connected(
-            address.url, limits=_CONNECTING, tls_identity=tls_identity, cancellation=cancellation
+        self._exit_stack = contextlib.ExitStack()
+        connection = connected(
+            address.url,
+            limits=_CONNECT_LIMITS,
+            tls_identity=tls_identity,
+            cancellation=cancellation,
         )
         try:
-            self._sock = self._opened.enter_context(opening)
+            self._sock = self._exit_stack.enter_context(connection)
         except RequestFailed as error:
-            hint = untrusted(str(error)) if self.fenced else ""  # executors have no such flag
+            # The hint names a flag that executors do not have.
+            hint = untrusted(str(error)) if self.fenced else ""
             raise StreamEnded(f"could not connect to {address}: {error}{hint}") from error
         self._sock.setblocking(False)
         self.connected = True
 
     def write(self) -> None:
-        """Send what the socket takes.  Raises StreamEnded."""
+        """Send as much of the request as the socket accepts.  Raises StreamEnded."""
         try:
             sent = self._sock.send(self._request)
-        except _NOT_NOW:
+        except _WOULD_BLOCK:
             return
         except OSError as error:
             raise StreamEnded(
@@ -145,51 +149,52 @@ class EventStream(Connection):  # type: ignore[misc]
         self._request = self._request[sent:]
 
     def read(self) -> None:
-        """Take in one block and hand over the events it completes.
+        """Read one block from the socket, and dispatch the events that it completes.
 
-        Raises StreamEnded or Redirected.  Events before that have been handed over, except those
-        that share a block with a malformed frame; Mesos repeats what matters of them.
+        Raises StreamEnded or Redirected.  All earlier events have then been dispatched, except
+        those in the same block as a malformed frame.  Mesos resends the ones that matter.
         """
         try:
-            # Over TLS that is all of a record: nothing is left that poll could not see.
+            # A block holds a whole TLS record, so no data stays buffered where poll cannot see it.
             block = self._sock.recv(BLOCK_BYTES)
-        except _NOT_NOW:
+        except _WOULD_BLOCK:
             return
         except OSError as error:
-            said = f"the connection to {self._address} broke: {reason_of(error)}"
-            raise StreamEnded(said + self._perhaps_https(said)) from error
-        accepted = not block or self._parser.execute(block, len(block)) == len(block)
+            reason = f"the connection to {self._address} broke: {reason_of(error)}"
+            raise StreamEnded(reason + self._https_hint(reason)) from error
+        valid_http = not block or self._parser.execute(block, len(block)) == len(block)
         if self._parser.is_headers_complete():
-            self._take_head()
-            self._take_body(at_end=not (block and accepted))
+            self._process_headers()
+            self._process_body(at_end=not (block and valid_http))
         if self._parser.is_message_complete():
             raise StreamEnded(f"the {self.peer} at {self._address} ended the event stream")
         if not block:
-            said = f"the {self.peer} at {self._address} closed the connection"
-            raise StreamEnded(said + self._perhaps_https(said))
-        if not accepted:
-            said = f"{self._address} sent something that is not an HTTP response"
-            raise StreamEnded(said + self._perhaps_https(said))
+            reason = f"the {self.peer} at {self._address} closed the connection"
+            raise StreamEnded(reason + self._https_hint(reason))
+        if not valid_http:
+            reason = f"{self._address} sent something that is not an HTTP response"
+            raise StreamEnded(reason + self._https_hint(reason))
 
-    def _perhaps_https(self, said: str) -> str:
-        """The flag belongs to masters, and to those who have not answered yet."""
-        master = self.fenced and not self._parser.is_headers_complete()
-        return perhaps_https(self._address, said) if master else ""
+    def _https_hint(self, error_text: str) -> str:
+        """Return a hint to try HTTPS, if the peer is a master that has sent no HTTP headers."""
+        applies = self.fenced and not self._parser.is_headers_complete()
+        return perhaps_https(self._address, error_text) if applies else ""
 
     def state(self) -> str:
-        """How far it has come, for the reason of a time-out."""
+        """Describe where the subscription attempt is stuck, for a timeout message."""
         if not self._parser.is_headers_complete():
             return f"{self._address} accepted the connection but did not respond"
         if self._stream_id is None:
-            return self._refused()
+            return self._rejection_message()
         return f"{self._address} sent no SUBSCRIBED"
 
     def close(self) -> None:
-        self._opened.close()
+        self._exit_stack.close()
         self.connected = False
         self._callback.on_close()
 
-    def _take_head(self) -> None:
+    def _process_headers(self) -> None:
+        """Store the stream id if the response is an event stream.  Raises Redirected for a 307."""
         if self._stream_id is not None:
             return
         status = self._parser.get_status_code()
@@ -200,7 +205,7 @@ class EventStream(Connection):  # type: ignore[misc]
             return
         self._stream_id = headers.get("MESOS-STREAM-ID", "")
         if self.fenced and not self._stream_id:
-            # Without it no call could be fenced against a newer subscription.
+            # The master needs the id to reject calls from a superseded subscription.
             raise StreamEnded(f"{self._address} sent no Mesos-Stream-Id: not a Mesos master?")
         self._callback.stream_id = self._stream_id
 
@@ -210,14 +215,15 @@ class EventStream(Connection):  # type: ignore[misc]
         except BadUsage as error:
             raise StreamEnded(f"{self._address}: {error}") from error
 
-    def _take_body(self, *, at_end: bool) -> None:
+    def _process_body(self, *, at_end: bool) -> None:
+        """Dispatch the received events.  For an error response, collect its body and then raise."""
         body = self._parser.recv_body()
         if self._stream_id is None:
-            self._refusal += body
+            self._error_body += body
             done = at_end or self._parser.is_message_complete()
-            if done or len(self._refusal) > _REFUSAL_BYTES_MAX:
+            if done or len(self._error_body) > _MAX_ERROR_BODY_BYTES:
                 not_ready = self._parser.get_status_code() == 503
-                raise (NotReady if not_ready else StreamEnded)(self._refused())
+                raise (NotReady if not_ready else StreamEnded)(self._rejection_message())
             return
         try:
             records = self._decoder.feed(body)
@@ -225,9 +231,9 @@ class EventStream(Connection):  # type: ignore[misc]
             raise StreamEnded(f"{self._address} sent no event stream: {error}") from error
         for record in records:
             self.records += 1
-            self._take_record(record)
+            self._process_record(record)
 
-    def _take_record(self, record: bytes) -> None:
+    def _process_record(self, record: bytes) -> None:
         try:
             event: Any = json_text.loads(record)
         except (ValueError, RecursionError) as error:
@@ -235,9 +241,9 @@ class EventStream(Connection):  # type: ignore[misc]
             return
         self._callback.process_event(event)
 
-    def _refused(self) -> str:
+    def _rejection_message(self) -> str:
         status = self._parser.get_status_code()
-        chunked = "" if status != 200 else ", but not as an event stream"
-        text = one_line(self._refusal)
-        said = f"{self._address} answered {status}{chunked}" + (f": {text}" if text else "")
-        return said + (remedy(status) if self.fenced else "")
+        detail = "" if status != 200 else ", but not as an event stream"
+        text = one_line(self._error_body)
+        message = f"{self._address} answered {status}{detail}" + (f": {text}" if text else "")
+        return message + (remedy(status) if self.fenced else "")

@@ -1,12 +1,10 @@
-"""One child process at a time: started, signalled, reaped, its log kept short.
+"""Starts, signals and reaps one child process at a time, and rotates its log.
 
-The child dies with us, however we end: PR_SET_PDEATHSIG has the kernel send SIGKILL when the
-*thread* that forked ends, so one thread forks, stays with the child until it is reaped, and never
-ends before the process does.  The child stays in our session and process group, because that is
-what an agent kills when it ends a container.
+The child always dies with its parent.  PR_SET_PDEATHSIG sends SIGKILL when the forking *thread*
+exits, so one long-lived thread forks each child and waits until it is reaped.  The child stays in
+the parent's session and process group, which the agent kills when it destroys a container.
 
-The child writes to its log itself, through no pipe of ours, so that it never waits for us.  What
-runs, and why, is not known here.
+The child writes directly to its log file.  With a pipe, a slow parent could block it.
 """
 
 from __future__ import annotations
@@ -32,8 +30,7 @@ log = get_logger(__name__)
 
 
 LOG_BYTES_MAX = 16 * 1024 * 1024
-"""When the log is longer, it is copied to <log>.1 and begun again; what the child writes during the
-copy is lost."""
+"""A longer log is copied to <log>.1 and truncated.  Output written during the copy is lost."""
 
 LOG_LOOK_EVERY = 30.0
 TAIL_BYTES = 64 * 1024
@@ -45,7 +42,7 @@ _prctl = ctypes.CDLL(None, use_errno=True).prctl
 
 
 class CannotStart(EtcdMesosError):
-    """Something is in the child's way; the text says what."""
+    """The child process cannot be started.  The message says why."""
 
 
 @frozen(kw_only=True)
@@ -53,14 +50,16 @@ class Ended:
     """How a child ended."""
 
     wait_status: int
-    """As subprocess has it: the exit status, or minus the number of a signal."""
+    """The exit status, or the negated signal number, as in `Popen.returncode`."""
     log_tail: str
-    """The end of what it wrote to its log."""
+    """The last output that the child wrote to its log."""
 
 
 class ChildProcess:
-    """A Worker whose jobs run children, one after the other.  `run` is for jobs given to `do`, the
-    rest for any thread."""
+    """A Worker whose jobs run child processes, one at a time.
+
+    Call `run` only from a job passed to `do`.  The other methods are safe on any thread.
+    """
 
     def __init__(
         self,
@@ -70,31 +69,33 @@ class ChildProcess:
         log_file: Path,
         inherited: Callable[[], Sequence[int]] = tuple,
     ) -> None:
-        """`name` is for threads and our own log; children run in `folder`, and have the file
-        descriptors that are `inherited`."""
-        self._inherited = inherited
+        """Prepare to run children in `folder`, with the file descriptors that `inherited` returns.
+
+        `name` appears in thread names and log messages.
+        """
+        self._inherited_fds = inherited
         self._name = name
         self._folder = folder
-        self._log = log_file
+        self._log_file = log_file
         self._worker = OrderedWorker(f"{name}-process")
-        """Its thread forks, and lives on whatever becomes of a job: its end would kill the
-        child."""
+        """The forking thread.  It survives failed jobs, because its exit would kill the child."""
         self._process: subprocess.Popen[bytes] | None = None
-        self._run = 0
+        self._run_number = 0
         self._lock = threading.Lock()
-        """Held to signal and to reap: the id of a reaped process may be somebody else's.  Signals
-        go by `os.kill`: Popen's own methods look first whether the child has ended, and so reap it
-        under the thread that waits for that."""
+        """Held while signalling or reaping, because a reaped pid may be reused.
+
+        Signals use `os.kill`.  Popen's methods poll first, and could reap the child while another
+        thread waits for it.
+        """
         self._closed = threading.Event()
         self._reaped = threading.Event()
         self._reaped.set()
-        threading.Thread(target=self._keep_log_short, name=f"{name}-log", daemon=True).start()
+        threading.Thread(
+            target=self._rotate_log_until_closed, name=f"{name}-log", daemon=True
+        ).start()
 
     def do(self, job: Job) -> None:
-        """Have `job` done on the thread that forks, after those before it.  Returns at once.
-
-        Raises WorkerClosed.
-        """
+        """Queue `job` on the forking thread, without blocking.  Raises WorkerClosed."""
         self._worker.do(job)
 
     def join(self, seconds: float) -> None:
@@ -108,35 +109,38 @@ class ChildProcess:
         started: Callable[[int], None],
         variables: Mapping[str, str] | None = None,
     ) -> Ended:
-        """Start `command` as run `number`, tell `started` its process id, and wait for its end.
+        """Start `command`, call `started` with its pid, and wait for it to exit.
 
-        `variables` are added to its environment, which prevails.  Raises CannotStart.
+        `number` identifies this run for `signal`.  `variables` are defaults that the inherited
+        environment overrides.  Raises CannotStart.
         """
         if self._closed.is_set():
             raise CannotStart("this program is shutting down")
         try:
-            with open(self._log, "ab") as output:
-                begins_at = output.tell()
+            with open(self._log_file, "ab") as output:
+                log_offset = output.tell()
                 process = self._fork(command, output.fileno(), variables or {})
         except (OSError, subprocess.SubprocessError) as error:
             raise CannotStart(reason_of(error)) from error
         self._reaped.clear()
         with self._lock:
-            self._process, self._run = process, number
+            self._process = process
+            self._run_number = number
             if self._closed.is_set():
                 os.kill(process.pid, signal.SIGKILL)
         started(process.pid)
+        # Wait without reaping, so that the pid stays valid until the lock is held.
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         with self._lock:
             wait_status = process.wait()
             self._process = None
         self._reaped.set()
-        return Ended(wait_status=wait_status, log_tail=tail(self._log, begins_at))
+        return Ended(wait_status=wait_status, log_tail=tail(self._log_file, log_offset))
 
     def signal(self, number: int, signal_number: int) -> bool:
-        """Send the signal to run `number`; False if that has ended."""
+        """Signal the child of run `number`.  Return False if that child is not running."""
         with self._lock:
-            process = self._process if self._run == number else None
+            process = self._process if self._run_number == number else None
             if process is not None:
                 os.kill(process.pid, signal_number)
         return process is not None
@@ -160,10 +164,10 @@ class ChildProcess:
 
         def die_with_the_parent() -> None:
             _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-            if os.getppid() != parent:  # it died before the call above
+            if os.getppid() != parent:  # the parent died before prctl took effect
                 os._exit(1)  # noqa: TID251
 
-        # Safe beside other threads, because the function above takes no lock.
+        # This preexec_fn is safe in a threaded program, because it takes no lock.
         return subprocess.Popen(
             through_loader(command),
             cwd=self._folder,
@@ -172,45 +176,45 @@ class ChildProcess:
             stdout=output,
             stderr=output,
             preexec_fn=die_with_the_parent,
-            pass_fds=self._inherited(),
+            pass_fds=self._inherited_fds(),
         )
 
-    def _keep_log_short(self) -> None:
+    def _rotate_log_until_closed(self) -> None:
         while not self._closed.wait(LOG_LOOK_EVERY):
             try:
-                shorten(self._log)
+                shorten(self._log_file)
             except OSError:
                 log.exception("a log could not be truncated", extra={"child": self._name})
 
 
-_PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
+_PROXY_VARIABLES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
 TOKEN_VARIABLE = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN"  # noqa: S105 (its name)
-"""Holds what an executor proves itself with at its agent: a secret."""
+"""The environment variable with the executor's secret token for its agent."""
 
 
-def environment(ours: os._Environ[str] | dict[str, str]) -> dict[str, str]:
-    """The environment for etcd and its tools: ours, less what must not reach them.
+def environment(parent_environment: os._Environ[str] | dict[str, str]) -> dict[str, str]:
+    """Return the environment for etcd and its tools, without the variables they must not see.
 
-    That is what etcd would read as options of its own; web proxies, which it would ask for its
-    peers; and what this executor proves itself with at its agent.
+    etcd would read ETCD_* as options, and would use a web proxy to reach its peers.  The executor's
+    token is a secret.
     """
-    kept = "ETCD_UNSUPPORTED_ARCH"
+    allowed = "ETCD_UNSUPPORTED_ARCH"
     return {
         name: value
-        for name, value in ours.items()
-        if (name == kept or not name.startswith("ETCD_"))
-        and name.lower() not in _PROXIES
+        for name, value in parent_environment.items()
+        if (name == allowed or not name.startswith("ETCD_"))
+        and name.lower() not in _PROXY_VARIABLES
         and name != TOKEN_VARIABLE
     }
 
 
-def tail(path: Path, begins_at: int) -> str:
-    """The end of what was written to a log from `begins_at` on."""
+def tail(path: Path, offset: int) -> str:
+    """Return the last TAIL_BYTES, at most, that were written to the log after `offset`."""
     try:
         with open(path, "rb") as file:
             size = file.seek(0, os.SEEK_END)
-            # Shortened meanwhile: then all of it is new.
-            start = begins_at if size >= begins_at else 0
+            # If the log was rotated in the meantime, all of its content is new.
+            start = offset if size >= offset else 0
             file.seek(max(start, size - TAIL_BYTES))
             return file.read(TAIL_BYTES).decode(errors="replace")
     except OSError as error:
@@ -218,68 +222,72 @@ def tail(path: Path, begins_at: int) -> str:
 
 
 def shorten(path: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
-    """Set a log that is too long aside by copying, as its writer keeps it open for appending.
+    """Copy an oversized log to <log>.1 and truncate it, because its writer keeps it open.
 
-    Where the disk has no room for a copy, only the end is kept: the log is to leave room to others.
+    If the copy fails, as on a full disk, keep only the tail so that space is still freed.
     """
     if not path.exists() or path.stat().st_size <= bytes_max:
         return
-    aside, last = path.with_name(path.name + ".1"), ""
+    rotated = path.with_name(path.name + ".1")
+    log_tail = ""
     try:
-        with open(path, "rb") as full, open(aside, "wb") as copy:
-            while block := full.read(1024 * 1024):
+        with open(path, "rb") as source, open(rotated, "wb") as copy:
+            while block := source.read(1024 * 1024):
                 copy.write(block)
     except OSError:
-        last = tail(path, 0)
+        log_tail = tail(path, 0)
     os.truncate(path, 0)
-    if last:
-        aside.write_text(last)
+    if log_tail:
+        rotated.write_text(log_tail)
 
 
 def reason_of(error: Exception) -> str:
-    """An error of the system's in a few words."""
+    """Return a short, one-line description of `error`."""
     if isinstance(error, OSError) and error.strerror:
         return error.strerror
     return " ".join(str(error).split())
 
 
 def try_to_listen(host: str, port: int) -> None:
-    """Take the address for a moment, as a child would that is to be started.  Raises OSError if
-    that is not possible."""
+    """Bind the address briefly, to check that a child could listen on it.  Raises OSError."""
     family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     with socket.socket(family, kind, protocol) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         probe.bind(address)
 
 
-# Programs that are linked against a C library run with the one that our own Python brought: the
-# host may have an older one, or none.  What is linked statically needs nothing, and where the
-# host's Python runs us, the host's library does, too.
+# Dynamically linked programs use the C library that is bundled with this Python, because the host's
+# may be older or missing.  Under the host's Python, they use the host's library.
 
 _PT_INTERP = 3
 
 
 def through_loader(command: Sequence[str]) -> list[str]:
-    """`command` as it is to be started.  Raises OSError when its program can't be read."""
-    # The loader that came with our Python has started it, so that is what the kernel runs.
+    """Return `command`, prefixed with the bundled dynamic loader if its program needs that.
+
+    Raises OSError if the program cannot be read.
+    """
+    # A bundled Python is started through its loader, so /proc/self/exe is that loader.
     loader = Path(os.readlink("/proc/self/exe"))
-    if not loader.name.startswith("ld-") or not _wants_a_loader(command[0]):
+    if not loader.name.startswith("ld-") or not _is_dynamically_linked(command[0]):
         return list(command)
-    # `top`, `pgrep` and the kernel's OOM killer call a process by the name of what was started.
-    named = loader.parent / Path(command[0]).name
+    # Run the loader under the program's name, which `top`, `pgrep` and the OOM killer then show.
+    alias = loader.parent / Path(command[0]).name
     with contextlib.suppress(FileExistsError):
-        named.symlink_to(loader.name)
-    return [str(named), "--library-path", str(loader.parent), *command]
+        alias.symlink_to(loader.name)
+    return [str(alias), "--library-path", str(loader.parent), *command]
 
 
-def _wants_a_loader(program: str) -> bool:
-    """Whether it is linked dynamically: names as in <elf.h>."""
+def _is_dynamically_linked(program: str) -> bool:
+    """Return whether `program` is an ELF file with a PT_INTERP program header (see <elf.h>)."""
     with open(program, "rb") as file:
-        head = file.read(64)
-        if head[:4] != b"\x7fELF":
+        header = file.read(64)
+        if header[:4] != b"\x7fELF":
             return False
-        (first,) = struct.unpack_from("<Q", head, 0x20)
-        size, count = struct.unpack_from("<HH", head, 0x36)
-        file.seek(first)
-        parts = file.read(size * count)
-    return any(struct.unpack_from("<I", parts, n * size)[0] == _PT_INTERP for n in range(count))
+        (table_offset,) = struct.unpack_from("<Q", header, 0x20)
+        entry_size, count = struct.unpack_from("<HH", header, 0x36)
+        file.seek(table_offset)
+        table = file.read(entry_size * count)
+    return any(
+        struct.unpack_from("<I", table, n * entry_size)[0] == _PT_INTERP for n in range(count)
+    )

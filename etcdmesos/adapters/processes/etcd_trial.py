@@ -43,24 +43,27 @@ if TYPE_CHECKING:
 log = get_logger(__name__)
 
 SECONDS = 10.0
-_SOCKETS = ("--listen-peer-urls=unix://peers:1", "--listen-client-urls=unix://clients:1")
-"""In its working directory, so that no port has to be free."""
+_UNIX_SOCKET_OPTIONS = (
+    "--listen-peer-urls=unix://peers:1",
+    "--listen-client-urls=unix://clients:1",
+)
+"""Options to listen on sockets in the working directory, so that no free port is needed."""
 _HOST = "127.0.0.1"
-_QUICK = ("--heartbeat-interval=10", "--election-timeout=100")
-"""So that it elects itself at once."""
-_POLL = 0.02
-_GRACE = 1.0
-"""Seconds for which a wrong answer may be due to a member that is still starting."""
+_FAST_ELECTION = ("--heartbeat-interval=10", "--election-timeout=100")
+"""Options that make the member elect itself at once."""
+_POLL_SECONDS = 0.02
+_GRACE_SECONDS = 1.0
+"""How long errors are tolerated, because the member may still be starting."""
 _NO_ANSWER = (Outcome.UNREACHABLE, Outcome.UNKNOWN)
 MEBIBYTE = 1024 * 1024
 LONG_ENTRIES_SINCE = (3, 5, 5)
 """Older versions write entries of more than 10 MiB to the log, and then can't read them at the next
 start (etcd issue 14114)."""
 LONGEST_REQUEST = 10 * MEBIBYTE - 1024
-"""Bytes; leaves room for what the log adds to a request."""
+"""The request limit for those versions.  It leaves room for the log entry's overhead."""
 THROUGH_THE_PROXY = 4 * MEBIBYTE
-"""The longest request that `etcd grpc-proxy` takes, whatever its options."""
-_REQUESTS = "max-request-bytes"
+"""The largest request that `etcd grpc-proxy` accepts.  No option changes this limit."""
+_MAX_REQUEST_OPTION = "max-request-bytes"
 
 
 @frozen(kw_only=True)
@@ -68,17 +71,17 @@ class Derived:
     """The settings from which the framework derives a member's other options."""
 
     memory: int = 0
-    """In bytes, as if agents enforced it; 0 for no limit."""
+    """The memory limit in bytes, assuming that agents enforce it, or 0 for no limit."""
     disk: int = 0
-    """In bytes; 0 for no limit."""
+    """The disk limit in bytes, or 0 for no limit."""
     quota_bytes: int = 64 * MEBIBYTE
     auto_compaction: str = ""
     plain_metrics: bool = False
 
 
 @frozen
-class _Member:
-    """The member that is tried."""
+class _TrialMember:
+    """The configuration of a local test member."""
 
     etcd: Path
     version: tuple[int, ...]
@@ -87,13 +90,15 @@ class _Member:
     authority: Authority | None = None
 
     def spec(self, peer_port: int, client_port: int, metrics_port: int) -> MemberSpec:
-        scheme, derived = "https" if self.authority else "http", self.derived
+        """Return the spec of a single-member cluster on these loopback ports."""
+        scheme = "https" if self.authority else "http"
+        derived = self.derived
         metrics = [f"--listen-metrics-urls=http://{_HOST}:{metrics_port}"] * derived.plain_metrics
         return MemberSpec(
             name="trial",
             generation=1,
             epoch=1,
-            token="trial",  # noqa: S106 - etcd's name for that of a cluster
+            token="trial",  # noqa: S106 - the cluster token is not a secret
             initial_cluster=f"trial={scheme}://{_HOST}:{peer_port}",
             initial_cluster_state="new",
             scheme=scheme,
@@ -120,22 +125,25 @@ class _Member:
 def check_options(
     etcd: Path, version: tuple[int, ...], options: Sequence[str], derived: Derived
 ) -> None:
-    """Raises BadUsage if this etcd can't start, or can't be restarted, with a member's command
-    line.  `options` (--NAME=VALUE) are the operator's part of it."""
-    _check_command_line(_Member(etcd, version, derived, options))
+    """Raise BadUsage if this etcd cannot start, or restart, with a member's command line.
+
+    `options` are the operator's extra arguments, each as --NAME=VALUE.
+    """
+    _check_command_line(_TrialMember(etcd, version, derived, options))
     for option in options:
         kind = option.removeprefix("--auth-token=").partition(",")[0]
         # etcd checks this only after it has opened its data directory.
         if option.startswith("--auth-token=") and kind not in ("simple", "jwt"):
             raise BadUsage(f"-etcd-option={option[2:]}: must be simple, or begin with jwt")
-    if version < LONG_ENTRIES_SINCE and number(options, _REQUESTS) > LONGEST_REQUEST:
+    if version < LONG_ENTRIES_SINCE and number(options, _MAX_REQUEST_OPTION) > LONGEST_REQUEST:
         raise BadUsage(
             f"-etcd-option=max-request-bytes: must be at most {LONGEST_REQUEST} with etcd "
             f"{format_version(version)}, which cannot restart after a larger request"
         )
 
 
-def _check_command_line(member: _Member) -> None:
+def _check_command_line(member: _TrialMember) -> None:
+    """Raise BadUsage if etcd rejects an option.  Only warn if it fails with the defaults too."""
     if not (problem := _startup_error(member)):
         return
     # Is it due to the operator's options, the derived ones, or this machine?
@@ -157,19 +165,18 @@ def check_member(
     derived: Derived,
     authority: Authority | None,
 ) -> None:
-    """Raises BadUsage if a member with these options, or with certificates of this authority, would
-    run but not serve."""
+    """Raise BadUsage if a member would start but not serve with these options or this CA."""
     testable = [option for option in options if not _needs_agent_files(option)]
     if not (testable or authority):
         return
-    member = _Member(etcd, version, derived, testable, authority)
+    member = _TrialMember(etcd, version, derived, testable, authority)
     if not (problem := _serving_error(member)):
         return
-    # Is it due to the options, the authority, or this machine?
+    # Retry without the options, then without the CA, to find the cause.
     if testable and not _serving_error(evolve(member, options=())):
         flags = " ".join(f"-etcd-option={option[2:]}" for option in testable)
         raise BadUsage(f"{flags}: a test member failed to serve with this configuration: {problem}")
-    if authority is not None and not _serving_error(_Member(etcd, version, derived, ())):
+    if authority is not None and not _serving_error(_TrialMember(etcd, version, derived, ())):
         raise BadUsage(
             f"-ca-cert-file: a test member failed to serve with a certificate from this CA: "
             f"{problem}"
@@ -178,43 +185,45 @@ def check_member(
 
 
 def _needs_agent_files(option: str) -> bool:
-    """Whether `option` depends on the agent's files."""
+    """Return whether `option` names a file that is missing here, but may exist on agents."""
     value = option.partition("=")[2]
     files = [part.rpartition("=")[2] for part in value.split(",")]
     return any(file.startswith("/") and not Path(file).exists() for file in files)
 
 
-def _serving_error(trial: _Member) -> str:
-    """Why this member does not serve; "" when it does."""
+def _serving_error(trial: _TrialMember) -> str:
+    """Run the test member, and return why it does not serve, or "" if it does."""
     try:
         return _run_member(trial)
-    except OSError as error:  # there may be no room here for a trial
+    except OSError as error:  # for example, the temporary folder is full
         return str(error)
 
 
-def _run_member(trial: _Member) -> str:
+def _run_member(trial: _TrialMember) -> str:
     """Start the member, and return why it does not serve.  Raises OSError."""
-    spec, authority = trial.spec(free_port(), free_port(), free_port()), trial.authority
+    spec = trial.spec(free_port(), free_port(), free_port())
+    authority = trial.authority
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="etcd-mesos-trial-")))
-        member, scheduler = _identities(authority) if authority else (None, None)
+        member_tls, scheduler_tls = _identities(authority) if authority else (None, None)
         key_file = ""
-        if member is not None:
+        if member_tls is not None:
             (folder / CERTIFICATE).parent.mkdir()
-            (folder / CERTIFICATE).write_bytes(member.certificate)
-            (folder / AUTHORITIES).write_bytes(member.authorities)
-            key_file = stack.enter_context(in_memory(member.key))
-        inherited = (int(Path(key_file).name),) if key_file else ()
-        programs = Programs(folder, threading.Event(), lambda: inherited)
+            (folder / CERTIFICATE).write_bytes(member_tls.certificate)
+            (folder / AUTHORITIES).write_bytes(member_tls.authorities)
+            key_file = stack.enter_context(in_memory(member_tls.key))
+        key_fds = (int(Path(key_file).name),) if key_file else ()
+        programs = Programs(folder, threading.Event(), lambda: key_fds)
         stack.callback(programs.close)
-        command = [*trial.command(spec, "data", key_file), *_QUICK]
+        command = [*trial.command(spec, "data", key_file), *_FAST_ELECTION]
         running = stack.enter_context(programs.serving(command, spec.client_url))
-        return _response_error(running, spec, member, scheduler)
+        return _response_error(running, spec, member_tls, scheduler_tls)
 
 
 def _identities(authority: Authority) -> tuple[Identity, Identity]:
     """Issue the TLS identities of a member and of this scheduler."""
-    now, name = datetime.now(UTC).timestamp(), members_name("trial")
+    now = datetime.now(UTC).timestamp()
+    name = members_name("trial")
     contents = (
         member_contents(framework="trial", member="trial", hosts=(), now=now, lifetime=DAY),
         client_contents("trial", now, DAY),
@@ -233,37 +242,42 @@ def _identities(authority: Authority) -> tuple[Identity, Identity]:
 
 
 def _response_error(
-    running: Running, spec: MemberSpec, member: Identity | None, scheduler: Identity | None
+    running: Running, spec: MemberSpec, member: Identity | None, scheduler_tls: Identity | None
 ) -> str:
-    """What is wrong with the member's answers; "" for nothing, or if none came in time."""
+    """Poll the member's client and peer URLs, and return its exit reason or a persistent error.
+
+    Return "" if the member serves.  Also return "" on a timeout, which proves nothing.
+    """
     gateway = Gateway(
-        spec.client_url, SECONDS, tls_identity=(lambda: scheduler) if scheduler else None
+        spec.client_url, SECONDS, tls_identity=(lambda: scheduler_tls) if scheduler_tls else None
     )
-    peer = (lambda: member) if member else None
-    until, wrong_since, wrong = time.monotonic() + SECONDS, 0.0, ""
-    while time.monotonic() < until:
-        if ended := running.ended(_POLL):
-            return ended
+    peer_identity = (lambda: member) if member else None
+    deadline = time.monotonic() + SECONDS
+    failing_since = 0.0
+    last_error = ""
+    while time.monotonic() < deadline:
+        if exit_reason := running.ended(_POLL_SECONDS):
+            return exit_reason
         try:
             if gateway.status().leader:
                 gateway.list_members()
-                members_at(spec.peer_url, Deadline.of(SECONDS), peer)
+                members_at(spec.peer_url, Deadline.of(SECONDS), peer_identity)
                 return ""
-            wrong = ""
+            last_error = ""
         except (GatewayError, ValueError) as error:
             silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
             problem = "" if silent and not is_certificate_error(str(error)) else str(error)
-            wrong_since = wrong_since if wrong else time.monotonic()
-            wrong = problem
-        if wrong and time.monotonic() - wrong_since > _GRACE:
-            return wrong
+            failing_since = failing_since if last_error else time.monotonic()
+            last_error = problem
+        if last_error and time.monotonic() - failing_since > _GRACE_SECONDS:
+            return last_error
     log.warning("the test member on this machine did not respond in time")
     return ""
 
 
 def warnings(options: Sequence[str]) -> list[str]:
-    """Limits that `options` exceed in other programs, one line each."""
-    if number(options, _REQUESTS) <= THROUGH_THE_PROXY:
+    """Return a warning if `options` allow larger requests than the gRPC proxy accepts."""
+    if number(options, _MAX_REQUEST_OPTION) <= THROUGH_THE_PROXY:
         return []
     line = (
         f"etcd-mesos-proxy with -front=grpc-proxy refuses requests of more than "
@@ -273,8 +287,7 @@ def warnings(options: Sequence[str]) -> list[str]:
 
 
 def number(options: Sequence[str], name: str) -> int:
-    """The value of the option `name`; 0 if it is missing or no number, so etcd's default
-    applies."""
+    """Return the last value of the option `name`, or 0 if it is missing or not an integer."""
     assigned = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
     for base in (0, 8):  # Go reads a number that begins with 0 as octal
         with contextlib.suppress(ValueError, IndexError):
@@ -282,23 +295,23 @@ def number(options: Sequence[str], name: str) -> int:
     return 0
 
 
-def _startup_error(member: _Member) -> str:
-    """Why etcd exited, if not because it lacked a data directory."""
+def _startup_error(member: _TrialMember) -> str:
+    """Start etcd with an unusable data directory, and return any other error, or else ""."""
     try:
         with tempfile.TemporaryDirectory(prefix="etcd-mesos-options-") as folder:
             data = Path(folder) / "data"
             data.symlink_to(Path(folder) / "not" / "there")  # no directory can be created there
-            # The second time in case a --log-level hides why it exited.
+            # Retry at level warn, in case the operator's --log-level hides the error.
             for verbose in ((), ("--log-level=warn",)):
                 command = member.command(member.spec(1, 2, 3), str(data))
-                if problem := _last_words([*command, *_SOCKETS, *verbose], folder):
+                if problem := _exit_error([*command, *_UNIX_SOCKET_OPTIONS, *verbose], folder):
                     return "" if str(data) in problem else problem
     except (OSError, subprocess.TimeoutExpired) as error:
         log.warning("could not test the etcd options", extra={"reason": str(error)})
     return ""
 
 
-def _last_words(command: Sequence[str], folder: str) -> str:
+def _exit_error(command: Sequence[str], folder: str) -> str:
     """Run etcd, and return the error that it exits with.  Raises OSError and TimeoutExpired."""
     ended = subprocess.run(
         through_loader(command),

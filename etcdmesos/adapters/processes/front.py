@@ -1,6 +1,6 @@
-"""The proxy's front as a child process: started, signalled, asked how it is.
+"""Starts, signals and health-checks the proxy's front: an etcd gateway or gRPC proxy process.
 
-What it is and when it is needed is `etcdmesos.proxy`'s.
+`etcdmesos.proxy` decides which front to run, and when.
 """
 
 from __future__ import annotations
@@ -28,14 +28,13 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 LOG_FILE = "front.log"
 
 CHECK_WITHIN = 3.0
-"""Seconds for the front to answer: etcd answers /health by a read, and an election takes one or
-two."""
+"""Seconds to wait for /health.  It performs a read, which an election can delay by 1 to 2 s."""
 
-_CLOSE_WITHIN = CHECK_WITHIN + 1.0
+_CLOSE_TIMEOUT = CHECK_WITHIN + 1.0
 
-_LINE_LENGTH = 300
+_MAX_LINE_CHARS = 300
 
-_ANSWER_BYTES_MAX = 64 * 1024
+_MAX_RESPONSE_BYTES = 64 * 1024
 
 
 class FrontProcess(Port):
@@ -48,11 +47,10 @@ class FrontProcess(Port):
     harmless = carries_out
     expected = (CannotStart,)
     process = "proxy"
-    close_seconds = _CLOSE_WITHIN
+    close_seconds = _CLOSE_TIMEOUT
 
     def __init__(self, post: Post[Event], *, folder: Path, binary: str, address: str) -> None:
-        """`binary` is etcd's path; fronts run in `folder`; `address` (host:port) is where they can
-        be asked."""
+        """Prepare to run the etcd `binary` in `folder`.  `address` is the front's host:port."""
         self._child = ChildProcess("front", folder=folder, log_file=folder / LOG_FILE)
         super().__init__(post, self._child, {CheckFront: OrderedWorker("front-check")})
         self._folder = folder
@@ -60,7 +58,7 @@ class FrontProcess(Port):
         self._address = address
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once."""
+        """Start `command` without blocking."""
         if not isinstance(command, SignalFront):
             super().submit(command)
         elif self._child.signal(command.run, command.signal):
@@ -70,32 +68,34 @@ class FrontProcess(Port):
 
     def _carry_out(self, command: Command, /) -> Event:
         if isinstance(command, CheckFront):
-            return self._check(command)
+            return self._check_health(command)
         assert isinstance(command, StartFront)
         return self._run(command)
 
     def _run(self, command: StartFront) -> Event:
+        """Run the front until it exits, and return FrontExited with its last log line."""
+
         def started(pid: int) -> None:
             self._post(FrontStarted(run=command.run, pid=pid))
 
-        # What an earlier one knew, perhaps of another cluster, is of no use to this one.
+        # Delete the previous front's data, which may belong to another cluster.
         shutil.rmtree(self._folder / DATA_FOLDER, ignore_errors=True)
-        with contextlib.suppress(OSError):  # which the start tells
-            # Hosts clean /tmp of what was not used for days.
+        with contextlib.suppress(OSError):  # starting the child reports this error
+            # Recreate the folder: hosts delete entries of /tmp that have been unused for days.
             self._folder.mkdir(mode=0o700, exist_ok=True)
-        ended = self._child.run(command.run, [self._binary, *command.arguments], started)
-        lines = ended.log_tail.strip().splitlines() or ["it printed nothing"]
-        said = lines[-1][-_LINE_LENGTH:]
-        return FrontExited(run=command.run, wait_status=ended.wait_status, said=said)
+        result = self._child.run(command.run, [self._binary, *command.arguments], started)
+        lines = result.log_tail.strip().splitlines() or ["it printed nothing"]
+        last_line = lines[-1][-_MAX_LINE_CHARS:]
+        return FrontExited(run=command.run, wait_status=result.wait_status, said=last_line)
 
-    def _check(self, command: CheckFront) -> Event:
+    def _check_health(self, command: CheckFront) -> Event:
         url = f"http://{self._address}/health"
         try:
-            with request("GET", url, limits=Limits(total=CHECK_WITHIN)) as answer:
-                body = answer.body(_ANSWER_BYTES_MAX)
-                well = front_is_healthy(
-                    command.kind, answer.status, body, has_users=command.has_users
+            with request("GET", url, limits=Limits(total=CHECK_WITHIN)) as response:
+                body = response.body(_MAX_RESPONSE_BYTES)
+                healthy = front_is_healthy(
+                    command.kind, response.status, body, has_users=command.has_users
                 )
         except RequestFailed:
-            well = False
-        return FrontChecked(run=command.run, well=well)
+            healthy = False
+        return FrontChecked(run=command.run, well=healthy)

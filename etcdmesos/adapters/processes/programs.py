@@ -13,13 +13,13 @@ from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED
 
 VERSION_LIMIT = 10.0
-"""Seconds that a program may take to tell its version, or what a command of it can do."""
+"""Seconds that a program may take to print its version or help."""
 
 
 def binary(flag: str, given: str, name: str, beside: Path, *others: Path) -> Path:
-    """Find the program `name`: at the path `given`, or else in `beside`, on PATH or in `others`.
+    """Find the program `name` at `explicit_path`, or else in `beside`, on PATH or in `others`.
 
-    Raises BadUsage when there is none, or it cannot be read and run.
+    Raises BadUsage, naming `flag`, if the program is missing or not readable and executable.
     """
     folders = (beside, *map(Path, filter(None, os.get_exec_path())), *others)
     for candidate in [Path(given)] if given else [folder / name for folder in folders]:
@@ -39,21 +39,23 @@ def restorer(
     Returns None if there is none beside etcd or on PATH.  Raises BadUsage if a given path is no
     such program, and Unavailable if the program does not respond.
     """
-    name, given = ("etcdutl", etcdutl_bin) if version >= (3, 5) else ("etcdctl", etcdctl_bin)
+    name, explicit_path = (
+        ("etcdutl", etcdutl_bin) if version >= (3, 5) else ("etcdctl", etcdctl_bin)
+    )
     flag = f"{name}-bin"
     try:
-        program = binary(flag, given, name, etcd.parent)
+        program = binary(flag, explicit_path, name, etcd.parent)
         if "--data-dir" not in _restore_help(program):
             raise BadUsage(f"-{flag}={program}: its `snapshot restore` does not support --data-dir")
     except BadUsage:
-        if given:
+        if explicit_path:
             raise
         return None
     return program
 
 
 def raises_revisions(restorer: Path) -> bool:
-    """Whether `restorer` can raise the revision of a snapshot.  Raises Unavailable."""
+    """Return whether the tool's `snapshot restore` has --bump-revision.  Raises Unavailable."""
     return "--bump-revision" in _restore_help(restorer)
 
 
@@ -66,18 +68,24 @@ def _restore_help(program: Path) -> str:
 
 @lru_cache(maxsize=8)
 def _cached_restore_help(program: Path, _changed_at: int) -> str:
-    """Run `program` only once for all questions, unless its file changes."""
+    """Return the help of `snapshot restore`.
+
+    `_changed_at` invalidates the cache for a new file.
+    """
     return help_of(program, "snapshot", "restore")
 
 
 def help_of(program: Path, *command: str) -> str:
     """Return the help of `command`.  Raises OSError, and Unavailable when it takes too long."""
-    done = _run(program, *command, "--help")
-    return done.stdout + done.stderr
+    result = _run(program, *command, "--help")
+    return result.stdout + result.stderr
 
 
 def _run(program: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """A timeout raises Unavailable, so that a slow program is not mistaken for a missing one."""
+    """Run `program` and capture its output.
+
+    A timeout raises Unavailable, so that a slow program is not mistaken for a missing one.
+    """
     command = through_loader([str(program), *arguments])
     try:
         return subprocess.run(
@@ -89,9 +97,9 @@ def _run(program: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def etcd_version(path: Path) -> tuple[int, ...]:
-    """The version of the etcd at `path`.
+    """Return the version of the etcd at `path`.
 
-    Raises BadUsage when no supported etcd can be run there, Unavailable when it takes too long.
+    Raises BadUsage if it is not a runnable, supported etcd, and Unavailable on a timeout.
     """
     try:
         output = _run(path, "--version").stdout

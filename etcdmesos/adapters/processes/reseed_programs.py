@@ -1,7 +1,7 @@
-"""Programs that reseeding runs beside the member: etcd on a copy, and the tool that restores.
+"""Runs the helper programs of a reseed: a temporary etcd on copied data, and the restore tool.
 
-Both are children that die with us, run in the sandbox, and write to `reseed.log`.  Where the tool
-comes from is in `sandbox/data_copy.py`.
+Both run in the sandbox, write to `reseed.log`, and die with the executor.  `sandbox/downloads.py`
+fetches the tool.
 """
 
 from __future__ import annotations
@@ -27,34 +27,37 @@ log = get_logger(__name__)
 
 LOG_FILE = "reseed.log"
 STOP_WITHIN = 10.0
-_LOOK_EVERY = 0.05
+_POLL_SECONDS = 0.05
 
-_NOBODYS = "127.77.77.77"
-"""A loopback address that no agent has: a copy can be at a member's ports there, and is not found
-by those who know the member."""
-_AT_PEACE = (0, -signal.SIGTERM)
+_PRIVATE_LOOPBACK = "127.77.77.77"
+"""A loopback address that no agent uses.
+
+The temporary etcd can listen there on the member's ports, hidden from the member's peers and
+clients.
+"""
+_CLEAN_EXIT_STATUSES = (0, -signal.SIGTERM)
 
 End = queue.SimpleQueue[Ended | CannotStart]
-"""Where a program's end will be."""
+"""Receives a program's exit, or its failure to start."""
 
 
 class Cancelled(EtcdMesosError):
-    """What was under way is not wanted any more."""
+    """The operation was cancelled before it finished."""
 
 
 @frozen
 class Running:
-    """An etcd on a copy."""
+    """A handle to a running temporary etcd."""
 
     client_url: str
     ended: Callable[[float], str]
-    """Waits so many seconds; how it ended, "" while it runs."""
+    """Waits up to the given seconds, and returns the exit reason, or "" if etcd still runs."""
     stop: Callable[[], None] = lambda: None
-    """Has it write all it has and end.  Raises CannotStart when it did not end so."""
+    """Stops etcd gracefully, so that it flushes its data.  Raises CannotStart if that fails."""
 
 
 class Programs:
-    """One program at a time."""
+    """Runs cancellable helper programs in a sandbox, one at a time."""
 
     def __init__(
         self,
@@ -62,40 +65,45 @@ class Programs:
         cancelled: threading.Event,
         inherited: Callable[[], Sequence[int]] = tuple,
     ) -> None:
-        """A program is killed soon after `cancelled` is set; `inherited` as in ChildProcess."""
+        """Prepare to run programs, which get the file descriptors that `inherited` returns.
+
+        Setting `cancelled` soon kills the running program.
+        """
         self._sandbox = sandbox
         self._cancelled = cancelled
         self._child = ChildProcess(
             "reseed", folder=sandbox, log_file=sandbox / LOG_FILE, inherited=inherited
         )
-        self._runs = 0
+        self._run_number = 0
 
     def go_on(self) -> None:
-        """Raises Cancelled when what is under way is to end."""
+        """Raise Cancelled if the current operation has been cancelled."""
         if self._cancelled.is_set():
             raise Cancelled("stopped before it finished")
 
     def close(self) -> None:
-        """Kill what runs and wait until it is reaped."""
+        """Kill the running program, and wait until it is reaped."""
         self._child.close()
 
     def run(self, program: Path, arguments: Sequence[str], seconds: float) -> None:
-        """Run to its end.  Raises CannotStart when that is none good, or not within `seconds`, and
-        Cancelled."""
-        end = self._begin([str(program), *arguments])
+        """Run `program` until it exits.
+
+        Raises CannotStart if it fails or takes longer than `seconds`, and Cancelled.
+        """
+        exits = self._start([str(program), *arguments])
         deadline = time.monotonic() + seconds
-        said = ""
-        while not said:
+        failure = ""
+        while not failure:
             if self._cancelled.is_set() or time.monotonic() > deadline:
-                self._kill(end)
+                self._kill(exits)
                 if self._cancelled.is_set():
                     raise Cancelled("stopped before it finished")
                 raise CannotStart(f"{program.name} did not exit within {seconds:g} s")
-            ended = _wait(end, _LOOK_EVERY)
-            if isinstance(ended, Ended) and ended.wait_status == 0:
+            result = _poll_exit(exits, _POLL_SECONDS)
+            if isinstance(result, Ended) and result.wait_status == 0:
                 return
-            said = _words(ended, _last_line)
-        raise CannotStart(f"{program.name}: {said}")
+            failure = _describe_exit(result, _last_line)
+        raise CannotStart(f"{program.name}: {failure}")
 
     @contextmanager
     def copy_of(
@@ -106,14 +114,17 @@ class Programs:
         ports: Sequence[int] = (),
         tls: Sequence[str] = (),
     ) -> Iterator[Running]:
-        """etcd run alone on a copy of a member's data, on loopback ports that nobody is told.
+        """Run a single-member etcd on a copy of a member's data, listening only on loopback.
 
-        `ports` are two that are free, if not any will do: agents may end a container for others
-        than its task's (`--enforce_container_ports`).  `tls` are etcd's options for that.
+        `ports` are the client and peer ports, by default any free ones.  With
+        `--enforce_container_ports`, an agent kills a container that uses ports other than its
+        task's.  `tls` holds etcd's TLS options.
         """
-        host = _NOBODYS if ports else "127.0.0.1"
-        where = f"{'https' if tls else 'http'}://{host}"
-        client, peer = (f"{where}:{port}" for port in ports or (free_port(), free_port()))
+        host = _PRIVATE_LOOPBACK if ports else "127.0.0.1"
+        base_url = f"{'https' if tls else 'http'}://{host}"
+        client_url, peer_url = (
+            f"{base_url}:{port}" for port in ports or (free_port(), free_port())
+        )
         command = [
             etcd,
             f"--name={name}",
@@ -124,100 +135,105 @@ class Programs:
             # etcd waits for an election timeout before it leads.
             "--heartbeat-interval=20",
             "--election-timeout=200",
-            f"--listen-client-urls={client}",
-            f"--advertise-client-urls={client}",
-            f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}",
-            f"--initial-cluster={name}={peer}",
+            f"--listen-client-urls={client_url}",
+            f"--advertise-client-urls={client_url}",
+            f"--listen-peer-urls={peer_url}",
+            f"--initial-advertise-peer-urls={peer_url}",
+            f"--initial-cluster={name}={peer_url}",
             "--logger=zap",
             "--log-outputs=stderr",
             *tls,
         ]
-        with self.serving(command, client) as running:
+        with self.serving(command, client_url) as running:
             yield running
 
     @contextmanager
     def serving(self, command: Sequence[str], client_url: str) -> Iterator[Running]:
-        """An etcd that runs until the end of the `with`, started by `command`."""
-        end = self._begin(command)
-        over: list[Ended | CannotStart] = []
+        """Start etcd with `command`, and stop it when the `with` block ends."""
+        exits = self._start(command)
+        results: list[Ended | CannotStart] = []
 
-        def ended(seconds: float) -> str:
-            if not over and (one := _wait(end, seconds)) is not None:
-                over.append(one)
-            return _words(over[0], last_error_in_log) if over else ""
+        def wait_for_exit(seconds: float) -> str:
+            if not results and (result := _poll_exit(exits, seconds)) is not None:
+                results.append(result)
+            return _describe_exit(results[0], last_error_in_log) if results else ""
 
         def stop() -> None:
-            self._child.signal(self._runs, signal.SIGTERM)
-            said = ended(STOP_WITHIN) or f"did not exit within {STOP_WITHIN:g} s"
-            # Once all is written, etcd ends by the signal that it was sent.
-            if not (over and isinstance(over[0], Ended) and over[0].wait_status in _AT_PEACE):
-                raise CannotStart(f"the temporary etcd {said}")
+            self._child.signal(self._run_number, signal.SIGTERM)
+            reason = wait_for_exit(STOP_WITHIN) or f"did not exit within {STOP_WITHIN:g} s"
+            # After a graceful shutdown, etcd kills itself with the signal that it received.
+            if not (
+                results
+                and isinstance(results[0], Ended)
+                and results[0].wait_status in _CLEAN_EXIT_STATUSES
+            ):
+                raise CannotStart(f"the temporary etcd {reason}")
 
         try:
-            yield Running(client_url, ended, stop)
+            yield Running(client_url, wait_for_exit, stop)
         finally:
-            if not over:
-                self._child.signal(self._runs, signal.SIGTERM)
-                if not ended(STOP_WITHIN):
-                    self._kill(end)
+            if not results:
+                self._child.signal(self._run_number, signal.SIGTERM)
+                if not wait_for_exit(STOP_WITHIN):
+                    self._kill(exits)
 
-    def _begin(self, command: Sequence[str]) -> End:
-        self._runs += 1
-        run = self._runs
-        end: End = queue.SimpleQueue()
+    def _start(self, command: Sequence[str]) -> End:
+        """Start `command` in the background, and return the queue that will receive its exit."""
+        self._run_number += 1
+        run = self._run_number
+        exits: End = queue.SimpleQueue()
 
-        def keep() -> None:
+        def run_child() -> None:
             try:
-                end.put(self._child.run(run, command, _ignore))
+                exits.put(self._child.run(run, command, _ignore_pid))
             except CannotStart as error:
-                end.put(error)
+                exits.put(error)
 
         try:
-            self._child.do(keep)
+            self._child.do(run_child)
         except WorkerClosed:
             raise CannotStart("the executor is shutting down") from None
-        return end
+        return exits
 
-    def _kill(self, end: End) -> None:
+    def _kill(self, exits: End) -> None:
         deadline = time.monotonic() + STOP_WITHIN
         while time.monotonic() < deadline:
-            # It may not have been started yet.
-            self._child.signal(self._runs, signal.SIGKILL)
-            if _wait(end, _LOOK_EVERY) is not None:
+            # Repeat the signal, because the program may not have started yet.
+            self._child.signal(self._run_number, signal.SIGKILL)
+            if _poll_exit(exits, _POLL_SECONDS) is not None:
                 return
         log.error("a program cannot be killed")
 
 
-def _ignore(_pid: int) -> None:
-    """Nobody needs the process id: the end is what is waited for."""
+def _ignore_pid(_pid: int) -> None:
+    """Do nothing.  Callers only wait for the exit."""
 
 
-def _wait(end: End, seconds: float) -> Ended | CannotStart | None:
+def _poll_exit(exits: End, seconds: float) -> Ended | CannotStart | None:
     try:
-        return end.get(timeout=seconds)
+        return exits.get(timeout=seconds)
     except queue.Empty:
         return None
 
 
-def _words(ended: Ended | CannotStart | None, speaking: Callable[[str], str]) -> str:
-    """How it ended, with what it said last, as `speaking` finds it in its log; "" for None."""
-    if ended is None:
+def _describe_exit(result: Ended | CannotStart | None, find_error: Callable[[str], str]) -> str:
+    """Describe a program's exit, with the error from its log.  Return "" if it still runs."""
+    if result is None:
         return ""
-    if isinstance(ended, CannotStart):
-        return str(ended)
-    return (
-        f"ended with status {ended.wait_status}: {speaking(ended.log_tail) or 'it printed nothing'}"
-    )
+    if isinstance(result, CannotStart):
+        return str(result)
+    error = find_error(result.log_tail) or "it printed nothing"
+    return f"ended with status {result.wait_status}: {error}"
 
 
 def _last_line(log: str) -> str:
+    """Return the end of the log's last line, or the error in it if the line is JSON."""
     line = (log.strip().splitlines() or [""])[-1]
     return (last_error_in_log(line) if line.startswith("{") else "") or line[-300:]
 
 
 def free_port() -> int:
-    """A port of the loopback interface that is free at the moment."""
+    """Return a loopback port that is currently free."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]

@@ -1,7 +1,7 @@
-"""Snapshots of a running etcd as files, and of what a copy of a stopped member's data shows.
+"""Saves snapshot files, from a running etcd or from a stopped member's data.
 
-The copy alone is run, with `--force-new-cluster`, on loopback ports that nobody is told; the data
-is not changed, and the copy is gone when it ends.
+For a stopped member, a temporary etcd runs on a copy of the data, with `--force-new-cluster` and on
+loopback ports.  The original is never changed, and the copy is deleted afterwards.
 """
 
 from __future__ import annotations
@@ -40,23 +40,23 @@ log = get_logger(__name__)
 
 STATUS_WITHIN = 2.0
 IDLE_WITHIN = 10.0
-"""How long etcd may send nothing of a snapshot."""
+"""Seconds for which a snapshot stream may stall."""
 SNAPSHOT_WITHIN = 3600.0
 COPY_SERVES_WITHIN = 120.0
-"""How long a copy may take until it serves, plus the time for its size: it reads all first."""
+"""Seconds for the temporary etcd to start serving, besides the time to read its data."""
 COPY_LOOK_EVERY = 0.02
 DATABASE = "member/snap/db"
-"""In a data directory."""
+"""The database's path within a data directory."""
 
 
 @frozen(kw_only=True)
 class Saved:
-    """A snapshot as a file."""
+    """The size, checksum and revision of a snapshot file."""
 
     size: int
     sha256: str
     revision: int
-    """Of the etcd that it was taken of, right before."""
+    """etcd's revision just before the snapshot was taken."""
 
 
 def save_snapshot(
@@ -67,13 +67,14 @@ def save_snapshot(
     tls_identity: IdentityProvider | None = None,
     data: Path | None = None,
 ) -> Saved:
-    """Write a snapshot of the etcd there, whose Status was `status`.  `data` is its data directory.
+    """Write a snapshot of the running etcd to `file`.  `status` is its latest Status.
 
-    Raises SnapshotFailed, NotInSandbox and OSError: then there is no such file.
+    If its data directory `data` is known, try to copy the database instead of streaming it.  Raises
+    SnapshotFailed, SandboxError or OSError, and then leaves no file.
     """
     file.parent.mkdir(parents=True, exist_ok=True)
     need_room(file.parent, status.db_size)
-    live = partial(
+    open_stream = partial(
         LiveSnapshot,
         client_url,
         idle_seconds=IDLE_WITHIN,
@@ -82,35 +83,37 @@ def save_snapshot(
         tls_identity=tls_identity,
     )
     if data is not None:
-        with live():
+        with open_stream():
             pass  # before etcd sends a snapshot, it commits all that it has applied to its file
         if saved := _copy_if_idle(data / DATABASE, file, status.revision):
             return saved
-    with live() as snapshot:
+    with open_stream() as snapshot:
         write_whole(file, snapshot)
     return Saved(size=snapshot.size, sha256=snapshot.sha256, revision=status.revision)
 
 
 def _copy_if_idle(database: Path, file: Path, revision: int) -> Saved | None:
-    """A snapshot from the file of a running etcd, which is much cheaper than streaming it.
-    None if the file changes, cannot be read, or has another revision."""
-    new = file.with_name(file.name + ".new")
+    """Create a snapshot by copying a running etcd's database, which is cheaper than streaming.
+
+    Return None if the database changes during the copy, is unreadable, or is not at `revision`.
+    """
+    temporary = file.with_name(file.name + ".new")
     try:
         with open(database, "rb") as source:
             before = Reader(source.fileno())
             if facts_in(before).revision != revision:
                 return None
-            copy_file(database, new, lambda: None)
+            copy_file(database, temporary, lambda: None)
         # bbolt reuses the pages of a transaction only after it has committed another.
         with open(database, "rb") as source:
             if last_transaction(source.fileno()) != before.meta:
                 return None
-        return _seal(new, file, revision)
+        return _database_to_snapshot(temporary, file, revision)
     except (OSError, NotReadable) as error:
         log.info("the database file cannot be copied", extra={"reason": str(error)})
         return None
     finally:
-        new.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def snapshot_of_copy(
@@ -125,53 +128,53 @@ def snapshot_of_copy(
     tls_identity: IdentityProvider | None = None,
     link: bool = False,
 ) -> Saved:
-    """Write a snapshot of `data`, with its whole log applied, to `file`.  etcd runs on a copy at
-    `target`; `link` is as in `copy_committed`.
+    """Write a snapshot of the data directory, with its whole log applied, to `file`.
 
-    It is the copy's database as etcd left it, and the hash that a snapshot ends in: etcd itself
-    would give one to its users alone, if those are on.  `ports` and `tls` are as in
-    `Programs.copy_of`, and `tls_identity` asks.
+    A temporary etcd applies the log to a copy at `target`.  The snapshot is built from that copy's
+    database file, because the Snapshot API needs a login if authentication is enabled.  See
+    `copy_committed` for `link`, and `ProgramRunner.run_etcd_on_copy` for `ports` and `tls`.
 
-    Raises CannotStart, Cancelled, NotInSandbox, UnreadableLog and OSError.
+    Raises CannotStart, Cancelled, SandboxError, UnreadableLog and OSError.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
     need_room(target.parent, bytes_to_run(data, link=link))
     try:
         copy_committed(data, target, programs.go_on, link=link)
         with programs.copy_of(etcd, str(target), name, ports, tls) as running:
-            within = COPY_SERVES_WITHIN + size_of(data) / COPY_BYTES_PER_SECOND
-            status = _serving(
-                running.client_url, running.ended, programs.go_on, tls_identity, within
+            timeout = COPY_SERVES_WITHIN + size_of(data) / COPY_BYTES_PER_SECOND
+            status = _wait_until_serving(
+                running.client_url, running.ended, programs.go_on, tls_identity, timeout
             )
             running.stop()
-        return _seal(target / DATABASE, file, status.revision)
+        return _database_to_snapshot(target / DATABASE, file, status.revision)
     finally:
         shutil.rmtree(target, ignore_errors=True)
 
 
-def _seal(database: Path, file: Path, revision: int) -> Saved:
+def _database_to_snapshot(database: Path, file: Path, revision: int) -> Saved:
     """Turn a copy of a database into the snapshot `file`: its pages, followed by their hash."""
     with open(database, "r+b") as content:
         meta = last_transaction(content.fileno())
         size = content.truncate(meta.pages * meta.page_size)
-        computed = hashlib.file_digest(content, "sha256")
-        size += content.write(computed.digest())
+        hasher = hashlib.file_digest(content, "sha256")
+        size += content.write(hasher.digest())
         content.flush()
         os.fsync(content.fileno())
-    computed.update(computed.digest())
+    # The returned checksum covers the whole file, including the appended hash.
+    hasher.update(hasher.digest())
     move(database, file)
-    return Saved(size=size, sha256=computed.hexdigest(), revision=revision)
+    return Saved(size=size, sha256=hasher.hexdigest(), revision=revision)
 
 
-def _serving(
+def _wait_until_serving(
     client_url: str,
-    ended: Callable[[float], str],
-    go_on: Callable[[], None],
+    wait_for_exit: Callable[[float], str],
+    raise_if_cancelled: Callable[[], None],
     tls_identity: IdentityProvider | None,
-    within: float,
+    timeout: float,
 ) -> MemberHealth:
-    """The copy's Status once it leads its cluster of one."""
-    deadline = time.monotonic() + within
+    """Wait until the temporary etcd has elected itself, and return its Status."""
+    deadline = time.monotonic() + timeout
     gateway = Gateway(client_url, STATUS_WITHIN, tls_identity=tls_identity)
     while time.monotonic() < deadline:
         try:
@@ -179,7 +182,7 @@ def _serving(
                 return status
         except GatewayError:
             log.debug("the temporary etcd does not answer yet")
-        if said := ended(COPY_LOOK_EVERY):
-            raise CannotStart(f"the temporary etcd: {said}")
-        go_on()
-    raise CannotStart(f"the temporary etcd did not serve within {within:.0f} s")
+        if exit_reason := wait_for_exit(COPY_LOOK_EVERY):
+            raise CannotStart(f"the temporary etcd: {exit_reason}")
+        raise_if_cancelled()
+    raise CannotStart(f"the temporary etcd did not serve within {timeout:.0f} s")

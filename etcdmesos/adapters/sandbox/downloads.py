@@ -1,7 +1,7 @@
 """Downloads snapshots, and the tool that restores them, into an executor's sandbox.
 
-A download is streamed in constant memory, and kept only if it is the file that was ordered.  This
-runs in the executor, so it uses only the standard library.
+A download is streamed in constant memory, and kept only if its checksum matches.  This runs in the
+executor, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -25,31 +25,33 @@ from etcdmesos.protocol.orders import SavedSnapshot, Tool
 log = get_logger(__name__)
 
 LIMITS = Limits(idle=10.0, total=120.0)
-"""Less than a scheduler gives a seed (`Settings.seed_limit`)."""
+"""Timeouts for the tool, shorter than the scheduler's timeout for a seed
+(`Settings.seed_limit`)."""
 
 
 AGAIN, AGAIN_MOST = 0.2, 2.0
-"""Seconds before the server is asked again, doubling from the first to the most."""
+"""The delay between download attempts, which doubles up to the maximum."""
 
 
-_BYTES_MAX = 512 * 1024 * 1024
+_MAX_TOOL_BYTES = 512 * 1024 * 1024
 
 
 def obtain(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
-    """The tool in the sandbox, fetched unless it is there.
+    """Return the tool's path in the sandbox, and download the tool first if necessary.
 
-    A server that does not answer is asked again for a while, or its end would cost the cluster a
-    candidate.  Raises NotInSandbox, and Cancelled soon after `cancelled` is set.
+    Failed requests are retried for a while.  Otherwise a short outage of the server would rule out
+    this member as the seed.  Raises SandboxError, and Cancelled soon after `cancelled` is set.
     """
-    ahead = _ahead(tool, sandbox)
+    prefetched = _prefetch_path(tool, sandbox)
     path = sandbox / "reseed" / "tools" / tool.name
-    for known in (ahead, path):
-        if known.exists() and sha256_of(known) == tool.sha256:
-            return known
-    deadline, pause = time.monotonic() + LIMITS.total, AGAIN
+    for candidate in (prefetched, path):
+        if candidate.exists() and sha256_of(candidate) == tool.sha256:
+            return candidate
+    deadline = time.monotonic() + LIMITS.total
+    pause = AGAIN
     while True:
         try:
-            write_whole(path, _tool(tool, cancelled), mode=0o700, durable=False)
+            write_whole(path, _tool_blocks(tool, cancelled), mode=0o700, durable=False)
             return path
         except RequestFailed as error:
             if time.monotonic() + pause > deadline:
@@ -61,90 +63,96 @@ def obtain(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
 
 
 def fetch_ahead(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
-    """Have the tool where `obtain` looks first; both may run at once.
+    """Download the tool before it is needed.  This may run concurrently with `ensure_tool`.
 
-    Raises NotInSandbox, RequestFailed, and Cancelled soon after `closing` is set.
+    Raises SandboxError, RequestFailed, and Cancelled soon after `closing` is set.
     """
-    path = _ahead(tool, sandbox)
+    path = _prefetch_path(tool, sandbox)
     if not path.exists() or sha256_of(path) != tool.sha256:
-        write_whole(path, _tool(tool, closing), mode=0o700, durable=False)
+        write_whole(path, _tool_blocks(tool, closing), mode=0o700, durable=False)
 
 
-def _ahead(tool: Tool, sandbox: Path) -> Path:
+def _prefetch_path(tool: Tool, sandbox: Path) -> Path:
     if not tool.name.isalnum():
         raise NotInSandbox(f"invalid tool name: {tool.name!r}")
     return sandbox / tool.name
 
 
-def _tool(tool: Tool, cancelled: threading.Event) -> Iterator[bytes]:
-    """The blocks; raises at the end unless they were the ones."""
+def _tool_blocks(tool: Tool, cancelled: threading.Event) -> Iterator[bytes]:
+    """Download the tool block by block, and raise at the end if its SHA-256 is wrong."""
     parts = urlsplit(tool.url)
     if parts.scheme != "http" or not parts.hostname:
         raise NotInSandbox(f"invalid download URL for {tool.name}: {tool.url}")
-    received, computed = 0, hashlib.sha256()
-    with request("GET", tool.url, limits=LIMITS) as answer:
-        if answer.status != 200:
-            raise NotInSandbox(f"{tool.url} answered {answer.status}")
-        for block in answer.blocks():
+    received = 0
+    hasher = hashlib.sha256()
+    with request("GET", tool.url, limits=LIMITS) as response:
+        if response.status != 200:
+            raise NotInSandbox(f"{tool.url} answered {response.status}")
+        for block in response.blocks():
             if cancelled.is_set():
                 raise Cancelled("stopped before it finished")
             received += len(block)
-            if received > _BYTES_MAX:
-                raise NotInSandbox(f"{tool.url} is longer than {_BYTES_MAX} bytes")
-            computed.update(block)
+            if received > _MAX_TOOL_BYTES:
+                raise NotInSandbox(f"{tool.url} is longer than {_MAX_TOOL_BYTES} bytes")
+            hasher.update(block)
             yield block
-    if (found := computed.hexdigest()) != tool.sha256:
-        raise NotInSandbox(f"{tool.url} has the wrong SHA-256: {found}")
+    if (actual := hasher.hexdigest()) != tool.sha256:
+        raise NotInSandbox(f"{tool.url} has the wrong SHA-256: {actual}")
 
 
-def download(command: FetchSnapshot, sandbox: Path, go_on: Callable[[], None]) -> SavedSnapshot:
-    """What `command` asks for; `go_on` is called now and then, and ends it by raising.
+def download(
+    command: FetchSnapshot, sandbox: Path, raise_if_cancelled: Callable[[], None]
+) -> SavedSnapshot:
+    """Download and verify the snapshot that `command` names.
 
-    The address is a key: it is in no error and no log.  Raises NotInSandbox; then there is no such
+    Its URL is a secret, so it appears in no error or log.  Raises SandboxError, and then leaves no
     file.
     """
-    path, computed = sandbox / command.path, SnapshotHash()
+    path = sandbox / command.path
+    hasher = SnapshotHash()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         need_room(path.parent, command.size)
     except OSError as error:
         raise NotInSandbox(f"{path.name} cannot be written: {error.strerror}") from error
-    write_whole(path, _snapshot(command, computed, go_on))
+    write_whole(path, _snapshot_blocks(command, hasher, raise_if_cancelled))
     return SavedSnapshot(
-        sha256=computed.sha256,
-        size=computed.size,
+        sha256=hasher.sha256,
+        size=hasher.size,
         revision=command.revision,
         applied_index=0,
         path=command.path,
     )
 
 
-def _snapshot(
-    command: FetchSnapshot, computed: SnapshotHash, go_on: Callable[[], None]
+def _snapshot_blocks(
+    command: FetchSnapshot, hasher: SnapshotHash, raise_if_cancelled: Callable[[], None]
 ) -> Iterator[bytes]:
-    """The blocks; raises at the end unless they were the ones."""
+    """Download the snapshot block by block, and raise if its size or a checksum is wrong."""
     for block in relayed("the backup", command.url, command.seconds, command.idle_seconds):
-        go_on()
-        computed.take(block)
-        if computed.size > command.size:
+        raise_if_cancelled()
+        hasher.take(block)
+        if hasher.size > command.size:
             raise NotInSandbox(f"the backup is longer than the expected {command.size} bytes")
         yield block
-    if computed.size != command.size:
-        raise NotInSandbox(f"the backup ends after {computed.size} of {command.size} bytes")
-    if computed.sha256 != command.sha256:
-        raise NotInSandbox(f"the backup is damaged: its SHA-256 is {computed.sha256}")
-    if not computed.sound:
+    if hasher.size != command.size:
+        raise NotInSandbox(f"the backup ends after {hasher.size} of {command.size} bytes")
+    if hasher.sha256 != command.sha256:
+        raise NotInSandbox(f"the backup is damaged: its SHA-256 is {hasher.sha256}")
+    if not hasher.sound:
         raise NotInSandbox("the backup is damaged: its integrity hash is missing or wrong")
 
 
-def relayed(what: str, address: str, seconds: float, idle_seconds: float) -> Generator[bytes]:
-    """The blocks that the scheduler serves at that secret address.  Raises NotInSandbox."""
+def relayed(
+    description: str, address: str, seconds: float, idle_seconds: float
+) -> Generator[bytes]:
+    """Yield the blocks that the scheduler serves at a secret URL.  Raises SandboxError."""
     limits = Limits(idle=idle_seconds, total=seconds)
     url, tls_identity = unpinned(address)
     try:
-        with request("GET", url, limits=limits, tls_identity=tls_identity) as answer:
-            if answer.status != 200:
-                raise NotInSandbox(f"the scheduler answered {answer.told()}")
-            yield from answer.blocks()
+        with request("GET", url, limits=limits, tls_identity=tls_identity) as response:
+            if response.status != 200:
+                raise NotInSandbox(f"the scheduler answered {response.told()}")
+            yield from response.blocks()
     except RequestFailed as error:
-        raise NotInSandbox(f"fetching {what}: {error}") from error
+        raise NotInSandbox(f"fetching {description}: {error}") from error

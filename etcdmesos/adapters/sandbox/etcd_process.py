@@ -1,6 +1,6 @@
-"""The etcd of an executor: prepared, started, signalled, and asked how it is.
+"""Prepares, starts, signals and probes an executor's etcd.
 
-Nothing is decided here.  How a child process is kept is in `child_process`.
+The executor's controller makes the decisions, and `child_process` manages the process.
 """
 
 from __future__ import annotations
@@ -66,9 +66,9 @@ _VERSION = re.compile(r"^etcd Version: *(\d+)\.(\d+)\.(\S+)", re.MULTILINE)
 class EtcdProcess(Port):
     """A CommandPort for Prepare, StartEtcd and SignalEtcd.
 
-    SignalEtcd ends at once, and StartEtcd within milliseconds after its wait for a peer.  Prepare
-    ends within `VERSION_WITHIN` seconds: etcd is asked for its version as soon as there is this
-    port.
+    SignalEtcd completes at once, and StartEtcd within milliseconds after its wait for a peer.
+    Prepare may wait up to `VERSION_TIMEOUT` seconds for `etcd --version`, which the constructor
+    starts.
     """
 
     carries_out = (Prepare, StartEtcd, SignalEtcd)
@@ -85,8 +85,11 @@ class EtcdProcess(Port):
         inherited: Callable[[], Sequence[int]] = tuple,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`binary` is a path, relative to the sandbox if it is not absolute; `inherited` as in
-        ChildProcess.  `tls_identity` is for peers with TLS."""
+        """Prepare to run `binary`, whose path is absolute or relative to the sandbox.
+
+        etcd gets the file descriptors that `inherited` returns.  `tls_identity` is used to contact
+        peers.
+        """
         self._child = ChildProcess(
             "etcd", folder=sandbox, log_file=sandbox / LOG_FILE, inherited=inherited
         )
@@ -97,11 +100,11 @@ class EtcdProcess(Port):
         self._version: str | CannotStart = CannotStart(
             "etcd's version could not be read: see the executor's log"
         )
-        # At once: by the time that an agent has handed us the task, it has answered.
-        self._child.do(self._ask_version)
+        # Start now, so that the version is known by the time the agent delivers the task.
+        self._child.do(self._read_version)
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once."""
+        """Start `command` without blocking."""
         if not isinstance(command, SignalEtcd):
             super().submit(command)
         elif self._child.signal(command.run, command.signal):
@@ -109,7 +112,7 @@ class EtcdProcess(Port):
         else:
             self._post(CommandFailed(command=command, reason="etcd has already exited"))
 
-    def _ask_version(self) -> None:
+    def _read_version(self) -> None:
         try:
             self._version = etcd_version(self._binary)
         except CannotStart as error:
@@ -132,29 +135,33 @@ class EtcdProcess(Port):
             version=self._version,
             memory=enforced_memory(),
             listens_on=listens_on,
-            kept=_kept(self._sandbox),
+            kept=_reseed_leftovers(self._sandbox),
         )
 
     def _run(self, command: StartEtcd) -> Event:
+        """Run etcd until it exits.  Post EtcdStarted, and return EtcdExited."""
+
         def started(pid: int) -> None:
             self._post(EtcdStarted(run=command.run, pid=pid))
 
         if command.after is not None:
-            _wait_for(command.after, self._tls_identity)
-        # etcd's runtime collects garbage more often when it comes near this.
-        limit = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
-        ended = self._child.run(command.run, [self._binary, *command.arguments], started, limit)
+            _wait_for_peer(command.after, self._tls_identity)
+        # The Go runtime collects garbage more often as it approaches this limit.
+        variables = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
+        result = self._child.run(
+            command.run, [self._binary, *command.arguments], started, variables
+        )
         data = _data_directory(self._sandbox, command)
         return EtcdExited(
             run=command.run,
-            wait_status=ended.wait_status,
-            log_tail=ended.log_tail,
+            wait_status=result.wait_status,
+            log_tail=result.log_tail,
             data_kept=_may_have_log(data),
             disk_full=is_full(data),
         )
 
 
-def _wait_for(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
+def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
     """Return when `peer` answers, or when the time is up."""
     deadline = Deadline.of(peer.seconds)
     while time.monotonic() < deadline.until:
@@ -165,21 +172,21 @@ def _wait_for(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
     log.info("starting etcd although a peer does not answer yet", extra={"peer": peer.url})
 
 
-def _kept(sandbox: Path) -> tuple[str, ...]:
-    """What earlier reseeds left, by its path in the sandbox."""
-    found = (*sandbox.glob(f"{FOLDER}/*/*"), *sandbox.glob(f"{ASIDE}/*"))
-    paths = sorted(str(path.relative_to(sandbox)) for path in found)
+def _reseed_leftovers(sandbox: Path) -> tuple[str, ...]:
+    """Return the relative paths of the files from earlier reseeds, oldest generation first."""
+    leftovers = (*sandbox.glob(f"{FOLDER}/*/*"), *sandbox.glob(f"{ASIDE}/*"))
+    paths = sorted(str(path.relative_to(sandbox)) for path in leftovers)
     return tuple(sorted(filter(generation_of, paths), key=generation_of))
 
 
 def _data_directory(sandbox: Path, command: StartEtcd) -> Path:
-    option = "--data-dir="
-    found = next((a for a in command.arguments if a.startswith(option)), option)
-    return sandbox / found.removeprefix(option)
+    prefix = "--data-dir="
+    argument = next((a for a in command.arguments if a.startswith(prefix)), prefix)
+    return sandbox / argument.removeprefix(prefix)
 
 
 def _may_have_log(data_directory: Path) -> bool:
-    """False only if the write-ahead log is certainly missing: a read error may pass."""
+    """Return False only if the write-ahead log is certainly missing, not just unreadable."""
     try:
         return any(name.endswith(".wal") for name in os.listdir(data_directory / "member/wal"))
     except OSError as error:
@@ -187,23 +194,23 @@ def _may_have_log(data_directory: Path) -> bool:
 
 
 def prepare(command: Prepare, sandbox: Path) -> str:
-    """Make the data directory, and see that there is room and that the ports are free; or take the
-    member's own data over.
+    """Check that the ports are free, and create the data directory or take over existing data.
 
-    Returns the address to listen on, if that is not `command.host`.  Raises CannotStart and
-    NoSuchData.
+    Return the address to listen on, or "" for `command.host`.  Raises CannotStart and NoSuchData.
     """
-    directory, listens_on = sandbox / command.data_directory, _behind_nat(command.host)
+    directory = sandbox / command.data_directory
+    listens_on = _listen_address_behind_nat(command.host)
     if command.own_data is None:
-        _make(directory, command)
+        _create_data_directory(directory, command)
     for port in command.ports:
-        _refuse_port_in_use(listens_on or command.host, port)
+        _check_port_free(listens_on or command.host, port)
     if command.own_data is not None:
         _take_over(command.own_data, sandbox, directory)
     return listens_on
 
 
 def _take_over(own: OwnData, sandbox: Path, directory: Path) -> None:
+    """Move the member's existing data to `directory`.  Raises CannotStart and NoSuchData."""
     try:
         take_over(own, sandbox, directory)
     except (DataInUse, DataOutOfSight, NotInSandbox) as error:
@@ -214,27 +221,30 @@ def _take_over(own: OwnData, sandbox: Path, directory: Path) -> None:
         ) from error
 
 
-def _make(directory: Path, command: Prepare) -> None:
+def _create_data_directory(directory: Path, command: Prepare) -> None:
+    """Create an empty data directory, and check that its disk has space for the quota."""
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if any(directory.iterdir()):
             raise CannotStart(f"the data directory {command.data_directory} is not empty")
-        # etcd warns of anything more open, whatever the umask was.
+        # etcd warns about any wider permissions, so set them regardless of the umask.
         directory.chmod(0o700)
-        room = os.statvfs(directory)
+        disk = os.statvfs(directory)
     except OSError as error:
         raise CannotStart(
             f"the data directory {command.data_directory}: {reason_of(error)}"
         ) from error
-    if (free := room.f_bavail * room.f_frsize) < command.room_bytes:
+    if (free := disk.f_bavail * disk.f_frsize) < command.room_bytes:
         raise CannotStart(
             f"the disk has {free >> 20} MiB free, but the quota is {command.room_bytes >> 20} MiB"
         )
 
 
-def _behind_nat(host: str) -> str:
-    """The address to listen on where `host` is none of this machine's, but what its agent has as
-    --advertise_ip: that on which the agent listens.  "" elsewhere."""
+def _listen_address_behind_nat(host: str) -> str:
+    """Return the agent's listen address if `host` is not a local address, or else "".
+
+    Behind NAT, `host` is the agent's --advertise_ip, which etcd cannot bind.
+    """
     try:
         try_to_listen(host, 0)
     except OSError as error:
@@ -243,7 +253,7 @@ def _behind_nat(host: str) -> str:
     return ""
 
 
-def _refuse_port_in_use(host: str, port: int) -> None:
+def _check_port_free(host: str, port: int) -> None:
     try:
         try_to_listen(host, port)
     except OSError as error:
@@ -253,42 +263,42 @@ def _refuse_port_in_use(host: str, port: int) -> None:
 OF_SELF = Path("/proc/self/cgroup")
 MOUNTED = Path("/sys/fs/cgroup")
 UNLIMITED = 1 << 60
-"""More than any machine has; what the kernel says without a limit is above it."""
+"""A value above any real memory size.  Without a limit, the kernel reports an even higher one."""
 
 
-def enforced_memory(of_self: Path = OF_SELF, mounted: Path = MOUNTED) -> int:
-    """Bytes; 0 where nothing is enforced, or nobody can tell."""
+def enforced_memory(cgroups_file: Path = OF_SELF, cgroup_root: Path = MOUNTED) -> int:
+    """Return this process's cgroup (v1 or v2) memory limit in bytes, or 0 if none is known."""
     with suppress(OSError):
-        for line in of_self.read_text().splitlines():
-            _, kinds, path = line.split(":", 2)
-            if "memory" in kinds.split(","):
-                return _least(mounted / "memory", path, "memory.limit_in_bytes")
-            if not kinds and (mounted / "cgroup.controllers").exists():
-                return _least(mounted, path, "memory.max")
+        for line in cgroups_file.read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            if "memory" in controllers.split(","):
+                return _lowest_cgroup_limit(cgroup_root / "memory", path, "memory.limit_in_bytes")
+            if not controllers and (cgroup_root / "cgroup.controllers").exists():
+                return _lowest_cgroup_limit(cgroup_root, path, "memory.max")
     return 0
 
 
-def _least(root: Path, path: str, name: str) -> int:
-    """Of the group at `path` below `root` and those that it is in, as each of them holds."""
+def _lowest_cgroup_limit(root: Path, path: str, limit_file: str) -> int:
+    """Return the lowest limit of the cgroup at `path` and its ancestors, or 0 for none."""
     group = root / path.lstrip("/")
     limits = [UNLIMITED]
-    for one in (group, *group.parents):
+    for cgroup in (group, *group.parents):
         with suppress(OSError, ValueError):
-            limits.append(int((one / name).read_text()))  # "max" is none
-        if one == root:
+            limits.append(int((cgroup / limit_file).read_text()))  # "max" means no limit
+        if cgroup == root:
             break
-    least = min(limits)
-    return least if least < UNLIMITED else 0
+    lowest = min(limits)
+    return lowest if lowest < UNLIMITED else 0
 
 
 def etcd_version(binary: str) -> str:
-    """What `etcd --version` says.  Raises CannotStart if it is no etcd, or too old a one."""
+    """Return the version of `binary`.  Raises CannotStart if it is not etcd, or is too old."""
     if not os.path.isfile(binary):
         raise CannotStart(f"there is no etcd at {binary}")
     if not os.access(binary, os.X_OK):
         raise CannotStart(f"the etcd binary {binary} is not executable")
     try:
-        said = subprocess.run(
+        result = subprocess.run(
             through_loader([binary, "--version"]),
             env=environment(os.environ),
             stdin=subprocess.DEVNULL,
@@ -298,7 +308,7 @@ def etcd_version(binary: str) -> str:
         )
     except (OSError, subprocess.SubprocessError) as error:
         raise CannotStart(f"{binary} --version: {reason_of(error)}") from error
-    match = _VERSION.search(said.stdout.decode(errors="replace"))
+    match = _VERSION.search(result.stdout.decode(errors="replace"))
     if match is None:
         raise CannotStart(f"{binary} is not etcd: unexpected output from --version")
     version = f"{match[1]}.{match[2]}.{match[3]}"
@@ -315,7 +325,7 @@ CLOSE_WITHIN = 2.5
 class MemberProbe(Port):
     """A CommandPort for ProbeMember.
 
-    It ends within twice `PROBE_WITHIN` seconds; resolving a host name comes on top.
+    A probe takes at most twice `PROBE_TIMEOUT` seconds, plus name resolution.
     """
 
     carries_out = (ProbeMember,)
@@ -324,7 +334,6 @@ class MemberProbe(Port):
     close_seconds = CLOSE_WITHIN
 
     def __init__(self, post: Post[Event], tls_identity: IdentityProvider | None = None) -> None:
-        """`tls_identity` is for members with TLS."""
         super().__init__(post, OrderedWorker("member-probe"))
         self._tls_identity = tls_identity
 

@@ -18,51 +18,67 @@ from etcdmesos.backups.changes import BadSegment
 from etcdmesos.executor.commands import WriteExtended
 from etcdmesos.protocol.orders import SavedSnapshot
 
-_WHAT = "the change log"
+_CHANGE_LOG = "the change log"
 
 
 def bytes_needed(command: WriteExtended) -> int:
-    """A snapshot that is too large is written a second time, without its history."""
-    size, largest = command.snapshot.size + command.order.size, command.order.largest
-    return size + largest if 0 < largest < size else size
+    """Return the disk space needed to extend the snapshot.
+
+    A result above the size limit is written a second time, without its history.
+    """
+    size = command.snapshot.size + command.order.size
+    size_limit = command.order.largest
+    return size + size_limit if 0 < size_limit < size else size
 
 
 def write_extended(
-    command: WriteExtended, sandbox: Path, go_on: Callable[[], None]
+    command: WriteExtended, sandbox: Path, raise_if_cancelled: Callable[[], None]
 ) -> SavedSnapshot:
-    """`go_on` is called now and then, and ends it by raising.  Raises NotInSandbox and OSError."""
-    order, path = command.order, sandbox / command.path
-    new = path.with_name(path.name + ".new")
+    """Write a copy of the snapshot with the change log's later revisions applied.
+
+    Raises SandboxError and OSError.
+    """
+    request = command.order
+    path = sandbox / command.path
+    temporary = path.with_name(path.name + ".new")
     path.parent.mkdir(parents=True, exist_ok=True)
     need_room(path.parent, bytes_needed(command))
     try:
-        with closing(relayed(_WHAT, order.url, order.seconds, order.idle_seconds)) as blocks:
-            revisions = decode_stream(order.cluster_id, _while(go_on, blocks))
+        with closing(
+            relayed(_CHANGE_LOG, request.url, request.seconds, request.idle_seconds)
+        ) as blocks:
+            revisions = decode_stream(
+                request.cluster_id, _until_cancelled(raise_if_cancelled, blocks)
+            )
             source = sandbox / command.snapshot.path
-            keep, rest = after_overlap(source, revisions, order.revision)
-            until = max(keep, order.revision)
-            made = rewrite(source, new, rest, until=until, keep=keep, room=order.largest)
-        with new.open("rb") as file:
+            keep_revision, to_apply = after_overlap(source, revisions, request.revision)
+            until = max(keep_revision, request.revision)
+            result = rewrite(
+                source, temporary, to_apply, until=until, keep=keep_revision, room=request.largest
+            )
+        with temporary.open("rb") as file:
             os.fsync(file.fileno())
-        move(new, path)
+        move(temporary, path)
     except BadSegment as error:
-        raise NotInSandbox(f"{_WHAT} {error}") from None
+        raise NotInSandbox(f"{_CHANGE_LOG} {error}") from None
     except MissingRevision as error:
-        raise NotInSandbox(f"{_WHAT} ends before revision {error.missing}") from None
+        raise NotInSandbox(f"{_CHANGE_LOG} ends before revision {error.missing}") from None
     except NotReadable as error:
         raise NotInSandbox(f"{command.snapshot.path} cannot be read: {error}") from None
     finally:
-        new.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     return evolve(
         command.snapshot,
-        sha256=made.sha256,
-        size=made.size,
-        revision=made.revision,
+        sha256=result.sha256,
+        size=result.size,
+        revision=result.revision,
         path=command.path,
     )
 
 
-def _while(go_on: Callable[[], None], blocks: Iterable[bytes]) -> Iterator[bytes]:
+def _until_cancelled(
+    raise_if_cancelled: Callable[[], None], blocks: Iterable[bytes]
+) -> Iterator[bytes]:
     for block in blocks:
-        go_on()
+        raise_if_cancelled()
         yield block

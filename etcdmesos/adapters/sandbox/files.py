@@ -1,7 +1,4 @@
-"""Files in the sandbox, made and moved so that a crash leaves either the old or the new.
-
-Room on the disk is looked at before it is used.  What is kept and what removed is not decided here.
-"""
+"""File helpers for the sandbox: crash-safe writes and moves, copies, and checks for disk space."""
 
 from __future__ import annotations
 
@@ -16,101 +13,103 @@ from typing import BinaryIO
 from etcdmesos.errors import EtcdMesosError
 
 SPARE_BYTES = 64 * 1024 * 1024
-"""What has to stay free beside what is written: others write, too."""
-_BLOCK = 8 * 1024 * 1024
-_STREAMED = 256 * 1024
-"""What is sent on is read in smaller pieces, so that nobody waits long for the next."""
+"""The space that must stay free after a write, because other processes use the disk too."""
+_BLOCK_BYTES = 8 * 1024 * 1024
+_STREAM_BLOCK_BYTES = 256 * 1024
+"""A smaller block size for uploads, so that the receiver never waits long for the next block."""
 
 
 class NotInSandbox(EtcdMesosError):
-    """Something could not be done in the sandbox; the text says what and why, in one line."""
+    """A file operation or download in the sandbox failed.  The one-line message says why."""
 
 
 def free_bytes(folder: Path) -> int:
-    """What its disk has left for us.  Raises OSError."""
-    room = os.statvfs(folder)
-    return room.f_bavail * room.f_frsize
+    """Return the bytes available on the disk of `folder`.  Raises OSError."""
+    disk = os.statvfs(folder)
+    return disk.f_bavail * disk.f_frsize
 
 
 def is_full(folder: Path) -> bool:
-    """Whether its disk lacks space or inodes for another file of etcd's log; False if unknown."""
+    """Return whether the disk is known to lack the space or an inode for another WAL file."""
     try:
-        room = os.statvfs(folder)
+        disk = os.statvfs(folder)
     except OSError:
         return False
-    return room.f_bavail * room.f_frsize < SPARE_BYTES or (room.f_files > 0 and not room.f_favail)
+    return disk.f_bavail * disk.f_frsize < SPARE_BYTES or (disk.f_files > 0 and not disk.f_favail)
 
 
-def need_room(folder: Path, wanted: int) -> None:
-    """Raises NotInSandbox unless `wanted` bytes, and some to spare, are free."""
-    if (free := free_bytes(folder)) < wanted + SPARE_BYTES:
+def need_room(folder: Path, size: int) -> None:
+    """Raise SandboxError unless the disk of `folder` has `size` plus SPARE_BYTES free."""
+    if (free := free_bytes(folder)) < size + SPARE_BYTES:
         raise NotInSandbox(
-            f"the disk has {free >> 20} MiB free, but {wanted + SPARE_BYTES >> 20} MiB are needed"
+            f"the disk has {free >> 20} MiB free, but {size + SPARE_BYTES >> 20} MiB are needed"
         )
 
 
 def write_whole(
     path: Path, chunks: Iterable[bytes], mode: int = 0o600, *, durable: bool = True
 ) -> None:
-    """Write a file that is there as a whole or not at all.
+    """Write `chunks` to a temporary file, and rename it to `path`.  Raises SandboxError.
 
-    What `chunks` raises comes through, and nothing is left then: who gives them looks whether they
-    are the right ones.  Raises NotInSandbox.
+    If the iterator raises, for example on a wrong checksum, no partial file remains.
     """
-    new = path.with_name(path.name + ".new")
+    temporary = path.with_name(path.name + ".new")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
             for chunk in chunks:
                 file.write(chunk)
             file.flush()
             if durable:
                 os.fsync(file.fileno())
-        move(new, path)
+        move(temporary, path)
     except OSError as error:
         raise NotInSandbox(f"{path.name} cannot be written: {error.strerror}") from error
     finally:
-        new.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def sha256_of(path: Path) -> str:
-    """In hex.  Raises NotInSandbox."""
-    computed = hashlib.sha256()
+    """Return the file's SHA-256 in hex.  Raises SandboxError."""
+    hasher = hashlib.sha256()
     try:
         with open(path, "rb") as file:
-            while block := file.read(_BLOCK):
-                computed.update(block)
+            while block := file.read(_BLOCK_BYTES):
+                hasher.update(block)
     except OSError as error:
         raise NotInSandbox(f"{path.name} cannot be read: {error.strerror}") from error
-    return computed.hexdigest()
+    return hasher.hexdigest()
 
 
 @contextmanager
 def whole_file(path: Path, sha256: str) -> Iterator[tuple[Iterator[bytes], int]]:
-    """A file's blocks, and its size.  The last block is given only if all of it has that SHA-256.
+    """Open a file, and yield an iterator over its blocks together with its size.
 
-    Raises NotInSandbox, the iterator too.
+    The iterator withholds the last block unless the file matches `sha256`.  Both this function and
+    the iterator raise SandboxError.
     """
     try:
         with open(path, "rb") as file:
-            yield _checked(file, path.name, sha256), os.fstat(file.fileno()).st_size
+            yield _verified_blocks(file, path.name, sha256), os.fstat(file.fileno()).st_size
     except OSError as error:
         raise NotInSandbox(f"{path.name} cannot be read: {error.strerror}") from error
 
 
-def _checked(file: BinaryIO, name: str, sha256: str) -> Iterator[bytes]:
-    computed, block = hashlib.sha256(), file.read(_STREAMED)
+def _verified_blocks(file: BinaryIO, name: str, sha256: str) -> Iterator[bytes]:
+    """Yield the file's blocks, and check its SHA-256 before yielding the last one."""
+    hasher = hashlib.sha256()
+    block = file.read(_STREAM_BLOCK_BYTES)
     while block:
-        computed.update(block)
-        following = file.read(_STREAMED)
-        if not following and computed.hexdigest() != sha256:
-            raise NotInSandbox(f"{name} is damaged: its SHA-256 is now {computed.hexdigest()}")
+        hasher.update(block)
+        next_block = file.read(_STREAM_BLOCK_BYTES)
+        if not next_block and hasher.hexdigest() != sha256:
+            raise NotInSandbox(f"{name} is damaged: its SHA-256 is now {hasher.hexdigest()}")
         yield block
-        block = following
+        block = next_block
 
 
 def move(old: Path, new: Path) -> None:
-    """Rename, durably.  Raises OSError."""
+    """Rename `old` to `new`, and sync both folders.  Raises OSError."""
     new.parent.mkdir(parents=True, exist_ok=True)
     old.rename(new)
     for folder in {old.parent, new.parent}:
@@ -122,7 +121,7 @@ def move(old: Path, new: Path) -> None:
 
 
 def remove(path: Path) -> None:
-    """Remove a file or a folder, if it is there, and the folder that it leaves empty.
+    """Remove a file or folder if it exists, and its parent if that is then empty.
 
     Raises OSError.
     """
@@ -135,43 +134,42 @@ def remove(path: Path) -> None:
 
 
 def size_of(folder: Path) -> int:
-    """The bytes that its files take on the disk, as `du` and agents count them."""
+    """Return the disk space that the files under `folder` use, as `du` and agents count it."""
     size = 0
     for root, _, names in os.walk(folder):
         for name in names:
-            with suppress(FileNotFoundError):  # etcd removes some
+            with suppress(FileNotFoundError):  # etcd may delete a file during the walk
                 size += os.lstat(os.path.join(root, name)).st_blocks * 512
     return size
 
 
 def copy(source: Path, target: Path, go_on: Callable[[], None]) -> None:
-    """Copy a folder, sharing blocks where the file system can.  `go_on` is called now and then, and
-    ends it by raising.  Raises OSError."""
+    """Copy a folder, sharing blocks if the file system supports that.  Raises OSError."""
 
-    def with_mode(old: str, new: str) -> None:
+    def copy_with_mode(old: str, new: str) -> None:
         copy_file(Path(old), Path(new), go_on)
         shutil.copymode(old, new)
 
-    shutil.copytree(source, target, copy_function=with_mode)
+    shutil.copytree(source, target, copy_function=copy_with_mode)
 
 
-def copy_file(old: Path, new: Path, go_on: Callable[[], None]) -> None:
-    """Like `copy`, for the content of one file."""
+def copy_file(old: Path, new: Path, raise_if_cancelled: Callable[[], None]) -> None:
+    """Copy a file's content, and check for cancellation at each block.  Raises OSError."""
     new.touch(mode=0o600)
-    with open(old, "rb") as reading, open(new, "wb") as writing:
-        _copy_blocks(reading.fileno(), writing.fileno(), go_on)
+    with open(old, "rb") as source, open(new, "wb") as target:
+        _copy_blocks(source.fileno(), target.fileno(), raise_if_cancelled)
 
 
-def _copy_blocks(reading: int, writing: int, go_on: Callable[[], None]) -> None:
+def _copy_blocks(source_fd: int, target_fd: int, raise_if_cancelled: Callable[[], None]) -> None:
     try:
-        while os.copy_file_range(reading, writing, _BLOCK):
-            go_on()
+        while os.copy_file_range(source_fd, target_fd, _BLOCK_BYTES):
+            raise_if_cancelled()
     except (AttributeError, OSError):
-        # Between some file systems it is not possible, and Pythons that were built with an old C
-        # library lack the call.
-        os.lseek(reading, 0, os.SEEK_SET)
-        os.lseek(writing, 0, os.SEEK_SET)
-        while block := os.read(reading, _BLOCK):
-            go_on()
+        # Start over with a plain copy.  copy_file_range fails between some file systems, and is
+        # missing if Python was built with an old C library.
+        os.lseek(source_fd, 0, os.SEEK_SET)
+        os.lseek(target_fd, 0, os.SEEK_SET)
+        while block := os.read(source_fd, _BLOCK_BYTES):
+            raise_if_cancelled()
             while block:
-                block = block[os.write(writing, block) :]
+                block = block[os.write(target_fd, block) :]

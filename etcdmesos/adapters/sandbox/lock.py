@@ -15,8 +15,8 @@ LOCK_FILE = "executor.lock"
 
 
 def hold(sandbox: Path) -> BufferedWriter:
-    """Lock the sandbox until the file that is returned is closed, or we end.  Raises OSError."""
-    file = open(sandbox / LOCK_FILE, "wb")  # noqa: SIM115 (it is the caller's)
+    """Lock the sandbox until the returned file is closed or this process exits.  Raises OSError."""
+    file = open(sandbox / LOCK_FILE, "wb")  # noqa: SIM115 (the caller closes it)
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
@@ -26,7 +26,7 @@ def hold(sandbox: Path) -> BufferedWriter:
 
 
 def locked(path: Path) -> bool:
-    """Whether somebody has a lock on the file.  Raises OSError."""
+    """Return whether a process holds a lock on the file.  Raises OSError."""
     with open(path, "rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -36,15 +36,16 @@ def locked(path: Path) -> bool:
 
 
 def in_use(sandbox: Path) -> bool:
-    """Whether an executor, or what it started, runs there.  Raises OSError."""
+    """Return whether an executor or one of its children runs in `sandbox`.  Raises OSError."""
     try:
         return locked(sandbox / LOCK_FILE)
     except FileNotFoundError:
-        return any(_works_in(entry, sandbox) for entry in Path("/proc").glob("[0-9]*"))
+        # Executors of earlier releases have no lock file.
+        return any(_has_working_directory(entry, sandbox) for entry in Path("/proc").glob("[0-9]*"))
 
 
-def _works_in(process: Path, folder: Path) -> bool:
+def _has_working_directory(process: Path, folder: Path) -> bool:
     try:
         return os.path.samefile(process / "cwd", folder)
     except OSError:
-        return False  # it has ended, or is another account's
+        return False  # the process has exited, or belongs to another user

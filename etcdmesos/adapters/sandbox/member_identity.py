@@ -1,7 +1,7 @@
-"""The key and the certificates of one member, made and kept by its executor.
+"""Generates a member's TLS key, and installs its certificates.
 
-The key is never in a file on disk: agents show sandboxes to whoever may read logs.  etcd inherits
-it as a file that is in memory alone, and reads that and the certificates anew for each connection.
+The key is never written to disk, because anyone who may read logs can browse the sandbox.  etcd
+inherits it as an in-memory file, and rereads the key and certificate for each connection.
 """
 
 from __future__ import annotations
@@ -43,37 +43,37 @@ class MemberIdentity(Port):
     close_seconds = 0.0
 
     def __init__(self, post: Post[Event], *, sandbox: Path, at_once: bool = False) -> None:
-        """With `at_once` the key is made before it is asked for: others wait then."""
+        """Create the port.  With `at_once`, generate the key now, so that MakeKey need not wait."""
         super().__init__(post, OrderedWorker("identity"))
         self._sandbox = sandbox
         self._key = b""
-        self._public = ""
+        self._public_key = ""
         self._identity: Identity | None = None
         self._authorities = b""
         """The CA certificates that etcd loads."""
         self._expiry: Expiry | None = None
-        self._descriptor: int | None = None
-        """Of the file with the key."""
+        self._key_fd: int | None = None
+        """The descriptor of the in-memory key file."""
         if at_once:
-            self._worker.do(self._make)
+            self._worker.do(self._ensure_key)
 
     def tls_identity(self) -> Identity:
-        """The member as it is now.  Raises NoIdentity."""
+        """Return the member's current TLS identity.  Raises NoIdentity."""
         if self._identity is None:
             raise NoIdentity("this member has no certificate yet")
         return self._identity
 
     def inherited(self) -> Sequence[int]:
-        """What etcd must inherit to find the key at the path that KeyMade says."""
-        return () if self._descriptor is None else (self._descriptor,)
+        """Return the file descriptors that etcd must inherit to open the key file."""
+        return () if self._key_fd is None else (self._key_fd,)
 
     def forget_key(self) -> None:
         """Close this port and the key's file.  Call this when no further etcd can start."""
         self.close()
         self._worker.join(_KEY_TIMEOUT)
-        if self._descriptor is not None:
-            os.close(self._descriptor)
-            self._descriptor = None
+        if self._key_fd is not None:
+            os.close(self._key_fd)
+            self._key_fd = None
 
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, InstallCertificate):
@@ -84,27 +84,30 @@ class MemberIdentity(Port):
                 raise NoIdentity("this member has no certificate yet")
             return ExpiryRead(expiry=self._expiry, clock=datetime.now(UTC).timestamp())
         assert isinstance(command, MakeKey)
-        self._make()
-        return KeyMade(public_key=self._public, key_file=f"/proc/self/fd/{self._descriptor}")
+        self._ensure_key()
+        return KeyMade(public_key=self._public_key, key_file=f"/proc/self/fd/{self._key_fd}")
 
-    def _make(self) -> None:
+    def _ensure_key(self) -> None:
         if self._key:
             return
-        from ecdsa import NIST256p, SigningKey  # takes a while, and most members need none
+        from ecdsa import NIST256p, SigningKey  # slow to import, and only needed with TLS
 
-        made = SigningKey.generate(curve=NIST256p)
-        key: bytes = made.to_pem(format="pkcs8")
-        self._public = made.verifying_key.to_pem().decode()
-        self._descriptor = memory_file("member.key")
-        with open(self._descriptor, "wb", closefd=False) as file:
+        signing_key = SigningKey.generate(curve=NIST256p)
+        key: bytes = signing_key.to_pem(format="pkcs8")
+        self._public_key = signing_key.verifying_key.to_pem().decode()
+        self._key_fd = memory_file("member.key")
+        with open(self._key_fd, "wb", closefd=False) as file:
             file.write(key)
         self._key = key
 
     def _install(self, command: InstallCertificate) -> None:
-        """Raises OSError, and ValueError for what is no certificate of this key."""
+        """Verify the certificate against the key and the CA, and write it for etcd.
+
+        Raises NoIdentity or ValueError for an invalid certificate, and SandboxError or OSError.
+        """
         certificate = command.certificate.encode()
-        # etcd reads whom to trust only at its start, so that stays as it is until the task ends: a
-        # certificate of anybody else would part the member from all others.
+        # etcd loads its trusted CAs only at startup, so keep the first ones until the task ends.  A
+        # certificate from another CA would cut the member off from its peers.
         authorities = self._authorities or command.authorities.encode()
         identity = Identity(
             authorities=authorities,
@@ -119,4 +122,6 @@ class MemberIdentity(Port):
         if not self._authorities:
             write_whole(self._sandbox / command.authorities_file, [authorities], durable=False)
         write_whole(self._sandbox / command.certificate_file, [certificate], durable=False)
-        self._identity, self._authorities, self._expiry = identity, authorities, expiry
+        self._identity = identity
+        self._authorities = authorities
+        self._expiry = expiry

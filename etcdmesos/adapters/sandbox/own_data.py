@@ -1,8 +1,8 @@
 """Takes over a member's data from the sandbox of an earlier task, or from a persistent volume.
 
-The data is renamed, which is quick and needs no room.  Where that is impossible, as between two XFS
+The data is renamed, which is fast and needs no space.  If that is impossible, as between two XFS
 project quotas, it is copied.  If the executor is killed midway, the next task still finds the data:
-either in its old place, or where a note says that it went.
+in the old sandbox, or in the sandbox that the old one's MOVED_FILE names.
 """
 
 from __future__ import annotations
@@ -25,45 +25,49 @@ from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE, DATA, MOVED_FILE
 
 AGENTS = "slaves"
-"""The folder below an agent's work directory that has all sandboxes; there as long as our own is,
-unless we are in another file system."""
+"""The folder in an agent's work directory that holds all sandboxes.
+
+A container with its own root file system may not see it.
+"""
 LET_GO_WITHIN = 10.0
-"""How long what was killed, or ended, may have its data open still."""
-_LOOK_EVERY = 0.05
+"""Seconds to wait for an exiting process to release the data."""
+_POLL_SECONDS = 0.05
 
 
 class NoSuchData(EtcdMesosError):
-    """The member's data is not there any more; the text says where it was looked for."""
+    """The member's data no longer exists.  The message names the location that was searched."""
 
 
 class DataOutOfSight(EtcdMesosError):
-    """The member's data may well be there, and we cannot look, or not read its log."""
+    """The member's data may exist, but this container cannot see it or cannot read its log."""
 
 
 class DataInUse(EtcdMesosError):
-    """Somebody has the data open."""
+    """Another etcd or executor still uses the data."""
 
 
 def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
-    """Have the data of `own` at `target`, which is in our `sandbox` and has the member's name.
+    """Move the member's existing data to `target`, its data directory in this task's `sandbox`.
 
-    Raises NoSuchData, DataOutOfSight, DataInUse, NotInSandbox and OSError; then it is where it was.
+    Raises NoSuchData, DataInaccessible, DataInUse, SandboxError or OSError.  The data then stays
+    where it was.
     """
-    if _is_of(target, own.member_id):  # on a volume, which came with us
-        _wait_until_left(target, None)
+    if _belongs_to(target, own.member_id):  # already in place on a persistent volume
+        _wait_until_unused(target, None)
         return
-    if (aside := _aside(own, sandbox, target.name)) is not None:
-        _wait_until_left(target, None)
-        if target.exists():  # a seed's, whose cluster never came into force
+    if (aside := _find_set_aside(own, sandbox, target.name)) is not None:
+        _wait_until_unused(target, None)
+        if target.exists():  # left by a reseed that never completed
             move(target, aside.with_name(f"failed-{generation_of(aside.name)}"))
         move(aside, target)
         return
-    ours = _beside_earlier(own, sandbox)
-    source, target = find(own, ours, target.name), ours / target.relative_to(sandbox)
-    origin = source.parents[1]
-    _wait_until_left(source, origin)
-    # Whoever looks there first sees the data, if it is there, and only then the note.
-    write_whole(origin / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644)
+    own_sandbox = _sandbox_path_on_agent(own, sandbox)
+    source = find(own, own_sandbox, target.name)
+    target = own_sandbox / target.relative_to(sandbox)
+    old_sandbox = source.parents[1]
+    _wait_until_unused(source, old_sandbox)
+    # Write the pointer before the move.  That is safe, because a search checks for the data first.
+    write_whole(old_sandbox / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644)
     if target.exists():
         target.rmdir()
     try:
@@ -71,86 +75,103 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
-        _copy(source, target)
+        _move_by_copying(source, target)
 
 
-def _beside_earlier(own: OwnData, sandbox: Path) -> Path:
-    """Our `sandbox` by its path among the agent's other sandboxes, if we can see those.  In an
-    image it is also a mount of its own, and a rename cannot cross mounts."""
-    path = _moved_with_its_agent(Path(own.new_sandbox or sandbox), _agents_above(Path(own.sandbox)))
+def _sandbox_path_on_agent(own: OwnData, sandbox: Path) -> Path:
+    """Return the path of `sandbox` under the agent's work directory, if that path is visible.
+
+    In a container with an image, `sandbox` is a separate mount, and a rename cannot cross mounts.
+    """
+    path = _in_current_work_dir(
+        Path(own.new_sandbox or sandbox), _sandboxes_root(Path(own.sandbox))
+    )
     return path if os.path.exists(path) and path.samefile(sandbox) else sandbox
 
 
-def _aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
-    """The data of `own` if it is in that sandbox and a reseed has a seed in its place.  Without a
-    member id, that is the data which was set aside last."""
-    found = (sandbox / ASIDE).glob(f"{name}-*")
-    paths = sorted(found, key=lambda path: generation_of(path.name), reverse=True)
-    return next((path for path in paths if _is_of(path, own.member_id)), None)
+def _find_set_aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
+    """Return the member's data that a reseed has set aside in `sandbox`, or None.
+
+    If `own` has no member id, return the data that was set aside last.
+    """
+    candidates = (sandbox / ASIDE).glob(f"{name}-*")
+    paths = sorted(candidates, key=lambda path: generation_of(path.name), reverse=True)
+    return next((path for path in paths if _belongs_to(path, own.member_id)), None)
 
 
-def find(own: OwnData, ours: Path, name: str) -> Path:
-    """Where the data of the member `name` lies, seen from `ours`, another sandbox of its agent.
-    Raises NoSuchData, DataOutOfSight and OSError."""
-    first, there = Path(own.sandbox), _agents_above(ours)
-    if not first.is_absolute():
-        # A container with an image sees its own sandbox alone.
-        first = ((there.parent if there else ours) / first).resolve()
-    for sandbox in _sandboxes(first, there):
+def find(own: OwnData, own_sandbox: Path, name: str) -> Path:
+    """Return the data directory of the member `name`, searching from the sandbox in `own`.
+
+    `own_sandbox` is this task's sandbox on the same agent.  Raises NoSuchData, DataInaccessible and
+    OSError.
+    """
+    old_sandbox, current_root = Path(own.sandbox), _sandboxes_root(own_sandbox)
+    if not old_sandbox.is_absolute():
+        # The path is relative to the agent's work directory, which a container with an image may
+        # not see.
+        old_sandbox = (
+            (current_root.parent if current_root else own_sandbox) / old_sandbox
+        ).resolve()
+    for sandbox in _follow_moves(old_sandbox, current_root):
         path = sandbox / DATA / name
-        found = path if _is_of(path, own.member_id) else _aside(own, sandbox, name)
-        if found is not None:
-            return found
-    agents = _agents_above(first)
-    if agents is not None and there is not None and not agents.exists():
+        data = path if _belongs_to(path, own.member_id) else _find_set_aside(own, sandbox, name)
+        if data is not None:
+            return data
+    old_root = _sandboxes_root(old_sandbox)
+    if old_root is not None and current_root is not None and not old_root.exists():
         raise DataOutOfSight(
             f"it is no longer in {own.sandbox}, and is not under the agent's current --work_dir, "
-            f"{there.parent}: move the contents of the previous work directory there"
+            f"{current_root.parent}: move the contents of the previous work directory there"
         )
-    on_volume = (ours / DATA).is_symlink()
-    if agents is not None and there is None and not on_volume:
+    on_volume = (own_sandbox / DATA).is_symlink()
+    if old_root is not None and current_root is None and not on_volume:
         raise DataOutOfSight(
             f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
             "default image (--default_container_info), set -container-image to that image"
         )
-    for sandbox in (*_sandboxes(first, there), ours):  # which may have a volume
-        if damage := _damage(sandbox / DATA / name):
+    for sandbox in (
+        *_follow_moves(old_sandbox, current_root),
+        own_sandbox,
+    ):  # the last may have a volume
+        if damage := _wal_error(sandbox / DATA / name):
             raise DataOutOfSight(f"{sandbox}/data/{name} exists, but its log is damaged: {damage}")
-    raise NoSuchData(f"{first} has no data for {name}")
+    raise NoSuchData(f"{old_sandbox} has no data for {name}")
 
 
-def _agents_above(sandbox: Path) -> Path | None:
-    """The folder that has all sandboxes of its agent; None where its path doesn't tell."""
+def _sandboxes_root(sandbox: Path) -> Path | None:
+    """Return the ancestor of `sandbox` that holds all of the agent's sandboxes, or None."""
     return next((path for path in sandbox.parents if path.name == AGENTS), None)
 
 
-def _sandboxes(first: Path, agents: Path | None) -> Iterator[Path]:
-    """That one, and those to which its data went on; `agents` is the folder with all of them."""
+def _follow_moves(first: Path, current_root: Path | None) -> Iterator[Path]:
+    """Yield the sandbox `first`, then each sandbox that the previous one's MOVED_FILE names."""
     seen: set[Path] = set()
-    sandbox = _moved_with_its_agent(first, agents)
+    sandbox = _in_current_work_dir(first, current_root)
     while sandbox not in seen:
         seen.add(sandbox)
         yield sandbox
         try:
-            noted = Path((sandbox / MOVED_FILE).read_text().strip())
+            moved_to = Path((sandbox / MOVED_FILE).read_text().strip())
         except FileNotFoundError:
             return
-        sandbox = _moved_with_its_agent(noted, agents)
+        sandbox = _in_current_work_dir(moved_to, current_root)
 
 
-def _moved_with_its_agent(sandbox: Path, agents: Path | None) -> Path:
-    """Where it is if people have moved all of the agent's work directory, as to a larger disk."""
-    before = _agents_above(sandbox)
-    if before is None or agents is None or sandbox.exists():
+def _in_current_work_dir(sandbox: Path, current_root: Path | None) -> Path:
+    """Return the sandbox's path, adjusted if the agent's work directory has been moved."""
+    old_root = _sandboxes_root(sandbox)
+    if old_root is None or current_root is None or sandbox.exists():
         return sandbox
-    return agents / sandbox.relative_to(before)
+    return current_root / sandbox.relative_to(old_root)
 
 
-def _is_of(data: Path, member_id: str) -> bool:
-    """Whether it is that member's, by etcd's log: a seed that failed has left data of the same
-    name."""
+def _belongs_to(data: Path, member_id: str) -> bool:
+    """Return whether the WAL in `data` has this member id.  An empty id matches any member.
+
+    The directory's name is not enough, because a failed seed leaves data with the same name.
+    """
     try:
-        os.stat(data / "member/wal")  # what another account may not read is there all the same
+        os.stat(data / "member/wal")  # a permission error must not count as missing data
     except FileNotFoundError:
         return False
     try:
@@ -159,8 +180,8 @@ def _is_of(data: Path, member_id: str) -> bool:
         return False
 
 
-def _damage(data: Path) -> str:
-    """Why nobody can tell whose data that is; "" if that is plain, or there is none."""
+def _wal_error(data: Path) -> str:
+    """Return why the WAL in `data` is unreadable, or "" if it is readable or absent."""
     try:
         if (data / "member/wal").exists():
             read_log_end(data)
@@ -169,56 +190,61 @@ def _damage(data: Path) -> str:
     return ""
 
 
-def _wait_until_left(data: Path, sandbox: Path | None) -> None:
-    """Until nobody can write there any more: neither etcd, which locks its database, nor an
-    executor that might start it again; None: that is ourselves."""
+def _wait_until_unused(data: Path, sandbox: Path | None) -> None:
+    """Wait until no etcd has `data` open, and no executor in `sandbox` could restart one.
+
+    Pass None if the data is in this executor's sandbox.  Raises DataInUse on a timeout.
+    """
     deadline = time.monotonic() + LET_GO_WITHIN
-    while (still := _who_runs(data, sandbox)) and time.monotonic() < deadline:
-        time.sleep(_LOOK_EVERY)
-    if still:
-        raise DataInUse(f"{still} is still using {data}")
+    while (process := _process_using(data, sandbox)) and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
+    if process:
+        raise DataInUse(f"{process} is still using {data}")
 
 
-def _who_runs(data: Path, sandbox: Path | None) -> str:
+def _process_using(data: Path, sandbox: Path | None) -> str:
+    """Return which kind of process still uses the data, or "" if none does."""
     try:
         if locked(data / "member/snap/db"):
             return "an etcd"
     except FileNotFoundError:
-        pass  # it ended before it had one
+        pass  # etcd exited before it created its database
     return "an executor" if sandbox is not None and in_use(sandbox) else ""
 
 
-def _copy(source: Path, target: Path) -> None:
-    """Copy it, and then take the original away: there must never be two to go on from."""
-    new = target.with_name(target.name + ".new")
-    shutil.rmtree(new, ignore_errors=True)
+def _move_by_copying(source: Path, target: Path) -> None:
+    """Copy the data durably, then delete the original, so that only one copy can be started."""
+    temporary = target.with_name(target.name + ".new")
+    shutil.rmtree(temporary, ignore_errors=True)
     need_room(target.parent, size_of(source))
-    copy(source, new, lambda: None)
-    for root, _, names in os.walk(new):
+    copy(source, temporary, lambda: None)
+    for root, _, names in os.walk(temporary):
         for path in (root, *(os.path.join(root, name) for name in names)):
             descriptor = os.open(path, os.O_RDONLY)
             try:
                 os.fsync(descriptor)
             finally:
                 os.close(descriptor)
-    move(new, target)
-    gone = source.with_name(source.name + ".moved")
-    move(source, gone)
-    shutil.rmtree(gone, ignore_errors=True)
+    move(temporary, target)
+    discarded = source.with_name(source.name + ".moved")
+    move(source, discarded)
+    shutil.rmtree(discarded, ignore_errors=True)
 
 
-# A persistent volume: the sandbox has links to it, so nobody else need know.  What a reseed sets
-# aside is on it, too: that is renamed, which works within one disk only.
+# With a persistent volume, these sandbox folders are symlinks into it, so other code need not know
+# about it.  They include the reseed's folders, because a rename cannot cross file systems.
 
 FOLDERS = (DATA, ASIDE, FOLDER)
 
 
 def move_in(sandbox: Path, volume: Path) -> BufferedWriter:
-    """Have the folders of `sandbox` on `volume`, which is ours until the file that is returned is
-    closed.  Raises EtcdMesosError and OSError."""
+    """Lock the persistent volume, and link the sandbox's data folders to it.
+
+    The lock lasts until the returned file is closed.  Raises EtcdMesosError and OSError.
+    """
     if not volume.is_dir():
         raise EtcdMesosError(f"the persistent volume is missing: there is no folder {volume}")
-    lock = _hold(volume)
+    lock = _lock_volume(volume)
     for name in FOLDERS:
         (volume / name).mkdir(exist_ok=True)
         if not (sandbox / name).is_symlink():
@@ -226,7 +252,7 @@ def move_in(sandbox: Path, volume: Path) -> BufferedWriter:
     return lock
 
 
-def _hold(volume: Path) -> BufferedWriter:
+def _lock_volume(volume: Path) -> BufferedWriter:
     deadline = time.monotonic() + LET_GO_WITHIN
     while True:
         try:
@@ -234,4 +260,4 @@ def _hold(volume: Path) -> BufferedWriter:
         except BlockingIOError:
             if time.monotonic() > deadline:
                 raise EtcdMesosError(f"another executor is still using {volume}") from None
-        time.sleep(_LOOK_EVERY)
+        time.sleep(_POLL_SECONDS)

@@ -16,20 +16,20 @@ FILE = "executor.json"
 
 
 HELD_FILE = "HELD"
-"""There while the member is held: one line for whoever looks into the sandbox."""
+"""A one-line note for operators, which exists while the member is held."""
 
 
-_SECTOR = 512
+_SECTOR_BYTES = 512
 
 
 class SandboxRecord:
-    """A RecordStore of the executor's record.  Nobody else writes it, so nothing ever conflicts."""
+    """A RecordStore for the executor's record.  It has a single writer, so saves never conflict."""
 
     def __init__(self, sandbox: Path) -> None:
         self._file = sandbox / FILE
 
     def load(self) -> ExecutorRecord | None:
-        """The record, None if there never was one.  Raises StoreUnavailable, RecordUnreadable."""
+        """Return the saved record, or None.  Raises StoreUnavailable and RecordUnreadable."""
         try:
             data = self._file.read_bytes()
         except FileNotFoundError:
@@ -37,20 +37,20 @@ class SandboxRecord:
         except OSError as error:
             raise StoreUnavailable(f"{FILE}: {error.strerror}") from error
         try:
-            # One of an older version has fewer fields, and the rest have their defaults.
+            # A record from an older version lacks some fields, which get their defaults.
             record: ExecutorRecord = from_json_data(ExecutorRecord, json.loads(data))
         except (ValueError, TypeError) as error:
             raise RecordUnreadable(f"{FILE} is damaged: {error!r}") from error
         return record
 
     def save(self, record: ExecutorRecord, /) -> None:
-        """Replace the file as a whole; durable when it returns.  Raises StoreUnavailable."""
+        """Replace the record atomically and durably.  Raises StoreUnavailable."""
         held = self._file.with_name(HELD_FILE)
         try:
             if record.held is not None:
-                with suppress(OSError):  # only a note; the record is what counts
-                    _write(held, f"{record.held}\n".encode())
-            _write(self._file, json.dumps(to_json_data(record)).encode())
+                with suppress(OSError):  # this file is only informational
+                    _replace_file(held, f"{record.held}\n".encode())
+            _replace_file(self._file, json.dumps(to_json_data(record)).encode())
             if record.held is None:
                 held.unlink(missing_ok=True)
             folder = os.open(self._file.parent, os.O_RDONLY | os.O_DIRECTORY)
@@ -62,24 +62,24 @@ class SandboxRecord:
             raise StoreUnavailable(f"{FILE} cannot be written: {error.strerror}") from error
 
     def close(self) -> None:
-        """Nothing is held open."""
+        """Do nothing, because the store keeps no file open."""
 
 
-def _write(path: Path, data: bytes) -> None:
-    """Replace a small file as a whole; the folder is the caller's to make durable.
+def _replace_file(path: Path, data: bytes) -> None:
+    """Replace a small file atomically.  The caller must sync the folder.
 
     On a full disk the file is overwritten in place, which needs no new block.  That is atomic as
     well, because a disk writes a sector completely or not at all.
     """
-    new = path.with_name(path.name + ".new")
+    temporary = path.with_name(path.name + ".new")
     try:
-        _write_durably(new, "wb", data)
-        new.replace(path)
+        _write_durably(temporary, "wb", data)
+        temporary.replace(path)
     except OSError as error:
         with suppress(OSError):
-            new.unlink()
-        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
-        if not full or len(data) > _SECTOR or not path.exists():
+            temporary.unlink()
+        disk_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+        if not disk_full or len(data) > _SECTOR_BYTES or not path.exists():
             raise
         _write_durably(path, "r+b", data.ljust(path.stat().st_size))
 

@@ -1,8 +1,8 @@
-"""Carries out what reseeding asks of a member's sandbox: snapshots, the log's end, copies, seeds.
+"""Executes a reseed's commands in a member's sandbox: read the log, save snapshots, restore seeds.
 
-Nothing is decided here.  Every wait has a limit; what takes long is logged when it begins and ends.
-What is asked of a running member has a thread of its own, so that a hold need not wait for it; all
-else is done one after the other.
+Every wait has a timeout, and slow commands are logged when they start and end.  Commands for a
+running member have their own thread, so that they cannot delay a hold.  Commands for a stopped
+member run one at a time.
 """
 
 from __future__ import annotations
@@ -84,99 +84,102 @@ log = get_logger(__name__)
 
 
 ASK_AGAIN_AFTER = 600.0
-"""Seconds; an agent may have been restarted with other flags."""
+"""How long to cache the agent's flags, which may change when it restarts."""
 _LIMITS = Limits(idle=2.0, total=5.0)
 _FLAGS_BYTES_MAX = 256 * 1024
 
 
 class ContainerDisk:
-    """Makes room in the sandbox: what is kept there goes, oldest first, when room is needed now.
+    """Frees space in the sandbox on demand, by deleting old snapshots and data.  Thread-safe.
 
-    Agents with `--enforce_container_disk_quota` end a container whose sandbox holds more than its
-    task was given.  Which files may go, and in which order, is not decided here.
-
-    May be used from any thread.
+    An agent with `--enforce_container_disk_quota` kills a container that exceeds its disk limit.
+    The `room` argument has that limit, and lists the files that may be deleted, in order.
     """
 
     def __init__(self, post: Post[Event], sandbox: Path) -> None:
-        """What goes is told by KeptRemoved."""
+        """Manage `sandbox`, and post KeptRemoved after each deletion."""
         self._post = post
         self._sandbox = sandbox
         self._lock = threading.Lock()
         self._enforced: bool | None = None
-        self._asked_at = -ASK_AGAIN_AFTER
+        self._flags_read_at = -ASK_AGAIN_AFTER
 
     def need(self, wanted: int, room: Room) -> None:
-        """Make room; raises NotInSandbox when the agent would end the container all the same.
+        """Free `size` bytes, or raise SandboxError if they would exceed an enforced disk limit.
 
-        That the disk itself is full is for whoever writes to find out.
+        The caller must check separately whether the physical disk is full.
         """
-        over = self.make(wanted, room, all_or_nothing=True)
-        if over > 0 and self._enforced:
-            sandbox = self._disk == self._sandbox
-            what = "sandbox is limited to" if sandbox else "volume has"
-            flag = "-sandbox-disk-limit" if sandbox else "-volume-size"
+        excess = self.make(wanted, room, all_or_nothing=True)
+        if excess > 0 and self._enforced:
+            in_sandbox = self._storage_root == self._sandbox
+            limit_text = "sandbox is limited to" if in_sandbox else "volume has"
+            flag = "-sandbox-disk-limit" if in_sandbox else "-volume-size"
             raise NotInSandbox(
-                f"the {what} {room.limit >> 20} MiB ({flag}), and another {over >> 20} MiB are "
-                "needed"
+                f"the {limit_text} {room.limit >> 20} MiB ({flag}), and another {excess >> 20} "
+                "MiB are needed"
             )
 
     def fits(self, wanted: int, room: Room) -> bool:
         """Delete spare snapshots as needed, and return whether that makes enough room."""
         self.make(wanted, evolve(room, set_aside=()))
-        return self._missing(wanted, room.limit) <= 0
+        return self._bytes_short(wanted, room.limit) <= 0
 
     def make(self, wanted: int, room: Room, *, all_or_nothing: bool = False) -> int:
-        """Make room for so many bytes more, and some to spare; how many the container would still
-        hold too much.  With `all_or_nothing`, set-aside data is deleted only if that is enough."""
+        """Delete files until `size` more bytes fit.  Return the bytes still over the limit.
+
+        Spare snapshots go first.  Set-aside data is deleted only if the agent enforces the limit,
+        and with `all_or_nothing` only if that frees enough.
+        """
         removed = []
         with self._lock:
             spare = [path for path in room.spare if (self._sandbox / path).exists()]
-            while spare and self._missing(wanted, room.limit) > 0:
+            while spare and self._bytes_short(wanted, room.limit) > 0:
                 removed.append(spare.pop(0))
                 remove(self._sandbox / removed[-1])
-            over = self._over(wanted, room.limit)
+            excess = self._bytes_over_limit(wanted, room.limit)
             aside = [path for path in room.set_aside if (self._sandbox / path).exists()]
-            if all_or_nothing and over > sum(size_of(self._sandbox / path) for path in aside):
+            if all_or_nothing and excess > sum(size_of(self._sandbox / path) for path in aside):
                 aside = []
-            while aside and over > 0 and self._enforced:
+            while aside and excess > 0 and self._enforced:
                 removed.append(aside.pop(0))
                 remove(self._sandbox / removed[-1])
-                over = self._over(wanted, room.limit)
+                excess = self._bytes_over_limit(wanted, room.limit)
         if removed:
             self._post(KeptRemoved(paths=tuple(removed)))
-        return over
+        return excess
 
     @property
-    def _disk(self) -> Path:
-        """What is written to: the sandbox, or the volume to which its folders lead."""
+    def _storage_root(self) -> Path:
+        """Return the persistent volume that the sandbox links to, or else the sandbox itself."""
         return (self._sandbox / FOLDER).resolve().parent
 
-    def _missing(self, wanted: int, limit: int) -> int:
-        on_disk = wanted + SPARE_BYTES - free_bytes(self._disk)
-        return max(on_disk, self._over(wanted, limit))
+    def _bytes_short(self, size: int, limit: int) -> int:
+        """Return how many bytes must be freed for `size` to fit both the disk and `limit`."""
+        short_on_disk = size + SPARE_BYTES - free_bytes(self._storage_root)
+        return max(short_on_disk, self._bytes_over_limit(size, limit))
 
-    def _over(self, wanted: int, limit: int) -> int:
-        """How much there would be beyond the limit, if that counts."""
-        over = size_of(self._disk) + wanted + MARGIN_BYTES - limit if limit else 0
-        return over if over > 0 and self._counts() else 0
+    def _bytes_over_limit(self, size: int, limit: int) -> int:
+        """Return by how much `size` more bytes would exceed `limit`, or 0 if it is not enforced."""
+        excess = size_of(self._storage_root) + size + MARGIN_BYTES - limit if limit else 0
+        return excess if excess > 0 and self._limit_may_be_enforced() else 0
 
-    def _counts(self) -> bool:
-        """Whether the agent may end us for it; also when it does not say."""
-        if time.monotonic() >= self._asked_at + ASK_AGAIN_AFTER:
-            self._asked_at, self._enforced = time.monotonic(), disk_enforced()
+    def _limit_may_be_enforced(self) -> bool:
+        """Return True unless the agent is known not to enforce disk limits."""
+        if time.monotonic() >= self._flags_read_at + ASK_AGAIN_AFTER:
+            self._flags_read_at, self._enforced = time.monotonic(), disk_enforced()
         return self._enforced is not False
 
 
 def disk_enforced() -> bool | None:
-    """Whether our agent holds containers to their disk; None when it does not say."""
+    """Return whether the agent enforces disk limits, or None if its flags cannot be read."""
     try:
         agent = agent_of(os.environ)
-        url, headers = f"{agent.address.url}/flags", agent.headers
+        url = f"{agent.address.url}/flags"
+        headers = agent.headers
         with request(
             "GET", url, limits=_LIMITS, headers=headers, tls_identity=agent.tls_identity
-        ) as answer:
-            flags = json.loads(answer.body(_FLAGS_BYTES_MAX))["flags"]
+        ) as response:
+            flags = json.loads(response.body(_FLAGS_BYTES_MAX))["flags"]
             return flags["enforce_container_disk_quota"] == "true" and "disk" in flags["isolation"]
     except (RequestFailed, BadUsage, OSError, ValueError, KeyError, TypeError):
         return None
@@ -187,7 +190,7 @@ CLOSE_WITHIN = 3.0
 
 
 class Reseed(Port):
-    """A CommandPort for all that reseeding asks of the sandbox."""
+    """A CommandPort for the sandbox operations of a reseed."""
 
     carries_out = (
         SaveSnapshot,
@@ -217,79 +220,87 @@ class Reseed(Port):
         tls_identity: IdentityProvider | None = None,
         inherited: Callable[[], Sequence[int]] = tuple,
     ) -> None:
-        """`binary` is etcd's path, relative to the sandbox if it is not absolute.  With TLS it is
-        spoken to as `tls_identity`, and `inherited` is as in ChildProcess."""
-        running = OrderedWorker("running-member")
-        others = {
-            SaveSnapshot: running,
-            SearchLog: running,
+        """Create the port.  `binary` is etcd's path, absolute or relative to the sandbox.
+
+        `tls_identity` is used to connect to etcd.  Child processes get the file descriptors that
+        `inherited` returns.
+        """
+        running_member_worker = OrderedWorker("running-member")
+        workers = {
+            SaveSnapshot: running_member_worker,
+            SearchLog: running_member_worker,
             FetchTool: OrderedWorker("tool"),
             ReadCopy: OrderedWorker("read-copy"),
         }
-        super().__init__(post, OrderedWorker("reseed-disk"), others)
+        super().__init__(post, OrderedWorker("reseed-disk"), workers)
         self._tls_identity = tls_identity
         self._sandbox = sandbox
         self._etcd = str(sandbox / binary)
         self._cancelled = threading.Event()
-        self._ended = threading.Event()
+        self._port_closed = threading.Event()
         self._programs = Programs(sandbox, self._cancelled, inherited)
-        self._room = ContainerDisk(post, sandbox)
+        self._container_disk = ContainerDisk(post, sandbox)
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once."""
+        """Start `command` without blocking."""
         if isinstance(command, CancelWork):
             self._cancelled.set()
             self._post(CommandDone(command=command))
             return
         if not isinstance(command, SaveSnapshot | SearchLog | FetchTool | ReadCopy):
+            # An earlier CancelWork does not apply to new work on the stopped member.
             self._cancelled.clear()
         super().submit(command)
 
     def _interrupt_commands(self) -> None:
-        self._ended.set()
+        self._port_closed.set()
         self._cancelled.set()
         self._programs.close()
 
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, ReadCopy):
             return self._read_copy(command)
-        kind, begun = type(command).__name__, time.monotonic()
-        # Old files are looked for again and again; what has gone is noted by whoever hears of it.
+        kind = type(command).__name__
+        started_at = time.monotonic()
+        # RemoveKept runs periodically, and the controller logs the actual deletions.
         level = logging.DEBUG if isinstance(command, RemoveKept) else logging.INFO
         log.log(level, "begins", extra={"work": kind})
         try:
-            return self._work(command)
+            return self._dispatch(command)
         finally:
-            seconds = round(time.monotonic() - begun, 3)
+            seconds = round(time.monotonic() - started_at, 3)
             log.log(level, "ended", extra={"work": kind, "seconds": seconds})
 
-    def _work(self, command: Command) -> Event:
+    def _dispatch(self, command: Command) -> Event:
         match command:
             case SaveSnapshot():
-                return self._save(command)
+                return self._save_snapshot(command)
             case SearchLog():
-                return self._search(command)
+                return self._search_for_v2_data(command)
             case FetchTool():
-                fetch_ahead(command.tool, self._sandbox, self._ended)
+                fetch_ahead(command.tool, self._sandbox, self._port_closed)
                 return CommandDone(command=command)
             case ReadLog():
                 return self._read_log(command)
             case RunCopy():
                 return self._run_copy(command)
             case FetchSnapshot():
-                return self._fetch(command)
+                return self._fetch_snapshot(command)
             case WriteExtended():
-                return self._extend(command)
+                return self._extend_snapshot(command)
             case RestoreSeed():
-                return self._restore(command)
+                return self._restore_seed(command)
             case PutBack():
                 return self._put_back(command)
             case _:
                 assert isinstance(command, RemoveKept)
-                return self._remove(command)
+                return self._remove_leftovers(command)
 
     def _read_copy(self, command: ReadCopy) -> Event:
-        data, cluster_id, revision = self._sandbox / command.data_directory, "", 0
+        """Read the cluster id, revision and members from the data directory, as far as possible."""
+        data = self._sandbox / command.data_directory
+        cluster_id = ""
+        revision = 0
         with suppress(UnreadableLog, UnreadableDatabase):
             _, cluster_id = read_ids(data)
             revision = read_revision(data)
@@ -298,11 +309,12 @@ class Reseed(Port):
 
     # The running member
 
-    def _save(self, command: SaveSnapshot) -> Event:
+    def _save_snapshot(self, command: SaveSnapshot) -> Event:
+        """Save a snapshot of the running member, and fail if its data changes meanwhile."""
         gateway = Gateway(command.client_url, STATUS_WITHIN, tls_identity=self._tls_identity)
         before = gateway.status()
         path = self._sandbox / command.path
-        self._room.need(before.db_size, command.room)
+        self._container_disk.need(before.db_size, command.room)
         data = self._sandbox / command.data_directory if command.data_directory else None
         saved = save_snapshot(
             command.client_url, path, before, command.user_token, self._tls_identity, data
@@ -310,19 +322,20 @@ class Reseed(Port):
         after = gateway.status()
         if (before.revision, before.applied_index) != (after.revision, after.applied_index):
             raise NotInSandbox("the data changed while the snapshot was taken")
-        snapshot = _as_told(saved, before.applied_index, command.path)
+        snapshot = _to_saved_snapshot(saved, before.applied_index, command.path)
         return SnapshotSaved(generation=command.generation, of_copy=False, snapshot=snapshot)
 
-    def _search(self, command: SearchLog) -> Event:
+    def _search_for_v2_data(self, command: SearchLog) -> Event:
+        """Report any v2 API data that would prevent an upgrade of etcd."""
         data = self._sandbox / command.data_directory
         try:
-            found = refused_entry(data) if command.v2_store else old_entry(data)
-            if command.v2_store and not found and has_v2_keys(data):
+            index = refused_entry(data) if command.v2_store else old_entry(data)
+            if command.v2_store and not index and has_v2_keys(data):
                 return LogSearched(obstacle="its v2 store has keys")
         except UnreadableLog as error:
             return LogSearched(obstacle=f"its log cannot be read: {error}")
         return LogSearched(
-            obstacle=f"entry {found} of its log is a v2 API request" if found else ""
+            obstacle=f"entry {index} of its log is a v2 API request" if index else ""
         )
 
     # The stopped member
@@ -335,8 +348,9 @@ class Reseed(Port):
         return LogRead(end=end)
 
     def _run_copy(self, command: RunCopy) -> Event:
+        """Save a snapshot of the stopped member, by running etcd on a copy of its data."""
         data = self._sandbox / command.data_directory
-        self._room.need(bytes_to_run(data, link=True), command.room)
+        self._container_disk.need(bytes_to_run(data, link=True), command.room)
         saved = snapshot_of_copy(
             self._programs,
             self._etcd,
@@ -349,40 +363,44 @@ class Reseed(Port):
             self._tls_identity,
             link=True,
         )
-        snapshot = _as_told(saved, command.applied_index, command.path)
+        snapshot = _to_saved_snapshot(saved, command.applied_index, command.path)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=snapshot)
 
-    def _fetch(self, command: FetchSnapshot) -> Event:
-        self._room.need(command.size, command.room)
+    def _fetch_snapshot(self, command: FetchSnapshot) -> Event:
+        self._container_disk.need(command.size, command.room)
         saved = download(command, self._sandbox, self._programs.go_on)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
 
-    def _extend(self, command: WriteExtended) -> Event:
+    def _extend_snapshot(self, command: WriteExtended) -> Event:
+        """Apply the change log to a snapshot."""
         # Imported here because it loads SQLite, which would slow down every member's start.
         from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 
-        if not self._room.fits(bytes_needed(command), command.room):
+        if not self._container_disk.fits(bytes_needed(command), command.room):
+            # Dropping the history needs a second file.  Avoid that unless the quota requires it.
             largest = max(command.order.largest, command.quota)
             command = evolve(command, order=evolve(command.order, largest=largest))
-        self._room.need(bytes_needed(command), command.room)
+        self._container_disk.need(bytes_needed(command), command.room)
         saved = write_extended(command, self._sandbox, self._programs.go_on)
         return SnapshotExtended(snapshot=saved)
 
-    def _restore(self, command: RestoreSeed) -> Event:
+    def _restore_seed(self, command: RestoreSeed) -> Event:
+        """Set the member's data aside, and restore the snapshot as a single-member cluster."""
         snapshot = self._sandbox / command.snapshot
-        data, aside = self._sandbox / command.data_directory, self._sandbox / command.aside
+        data = self._sandbox / command.data_directory
+        aside = self._sandbox / command.aside
         tool = obtain(command.tool, self._sandbox, self._cancelled)
-        if (found := sha256_of(snapshot)) != command.sha256:
-            raise NotInSandbox(f"{command.snapshot} is damaged: its SHA-256 is now {found}")
+        if (actual := sha256_of(snapshot)) != command.sha256:
+            raise NotInSandbox(f"{command.snapshot} is damaged: its SHA-256 is now {actual}")
         size = snapshot.stat().st_size
-        self._room.need(disk_needed_to_run(size), command.room)
+        self._container_disk.need(disk_needed_to_run(size), command.room)
         need_room(data.parent, disk_needed_to_run(size))
         if aside.exists():
             raise NotInSandbox(f"{command.aside} already exists")
         self._programs.go_on()
         move(data, aside)
-        within = RESTORE_WITHIN + size / COPY_BYTES_PER_SECOND
-        self._programs.run(tool, restore_arguments(command), within)
+        timeout = RESTORE_WITHIN + size / COPY_BYTES_PER_SECOND
+        self._programs.run(tool, restore_arguments(command), timeout)
         unix_time = time.time()  # noqa: TID251 - it orders the seeds of different agents
         try:
             raise_index(data, seed_index(unix_time, known_indexes(snapshot, aside)))
@@ -390,13 +408,15 @@ class Reseed(Port):
             # A cluster whose clients need a restart is better than no cluster.
             log.warning("the raft index cannot be raised, so the seed starts at 1: %s", error)
             shutil.rmtree(data)
-            self._programs.run(tool, restore_arguments(command), within)
+            self._programs.run(tool, restore_arguments(command), timeout)
         self._programs.go_on()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)
 
     def _put_back(self, command: PutBack) -> Event:
-        data, aside = self._sandbox / command.data_directory, self._sandbox / command.aside
+        """Undo a seed: move its data out of the way, and put the member's original data back."""
+        data = self._sandbox / command.data_directory
+        aside = self._sandbox / command.aside
         failed = self._sandbox / command.failed
         if aside.exists():
             if data.exists():
@@ -406,15 +426,16 @@ class Reseed(Port):
             shutil.rmtree(self._sandbox / path, ignore_errors=True)
         return CommandDone(command=command)
 
-    def _remove(self, command: RemoveKept) -> Event:
+    def _remove_leftovers(self, command: RemoveKept) -> Event:
+        """Delete the listed files, and free space for etcd's log if the disk has a limit."""
         for path in command.paths:
             remove(self._sandbox / path)
         if command.room.limit:
-            self._room.make(NEW_LOG_BYTES, command.room)
+            self._container_disk.make(NEW_LOG_BYTES, command.room)
         return CommandDone(command=command)
 
 
-def _as_told(saved: Saved, applied_index: int, path: str) -> SavedSnapshot:
+def _to_saved_snapshot(saved: Saved, applied_index: int, path: str) -> SavedSnapshot:
     return SavedSnapshot(
         sha256=saved.sha256,
         size=saved.size,
@@ -425,7 +446,7 @@ def _as_told(saved: Saved, applied_index: int, path: str) -> SavedSnapshot:
 
 
 def restore_arguments(command: RestoreSeed) -> tuple[str, ...]:
-    """For `etcdctl` of 3.4 and `etcdutl` since; only newer ones can bump revisions."""
+    """Return the arguments for `etcdutl`, or `etcdctl` of 3.4.  Only newer releases can bump."""
     bump = (f"--bump-revision={command.bump_revision}", "--mark-compacted")
     return (
         "snapshot",

@@ -23,9 +23,9 @@ class UnreadableDatabase(EtcdMesosError):
 
 
 def read_revision(data_directory: Path) -> int:
-    """The revision of the last committed transaction.  The write-ahead log may have newer writes.
+    """Return the revision of the last committed transaction.  Raises UnreadableDatabase.
 
-    Raises UnreadableDatabase.
+    The write-ahead log may have newer writes.
     """
     return _read(data_directory, lambda reader: facts_in(reader).revision)
 
@@ -49,6 +49,7 @@ def read_members(data_directory: Path) -> tuple[ListedMember, ...]:
 
 
 def _read(data_directory: Path, extract: Callable[[Reader], T]) -> T:
+    """Apply `extract` to the database, and retry if etcd commits a transaction meanwhile."""
     try:
         with open(data_directory / "member/snap/db", "rb") as file:
             for _ in range(_ATTEMPTS):

@@ -25,12 +25,12 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.model import LogEnd
 
 FOLDER = "member/wal"
-"""In a data directory."""
+"""The log's path within a data directory."""
 METADATA, ENTRY, STATE, SNAPSHOT = 1, 2, 3, 5
 """Types of records."""
 _LENGTH = struct.Struct("<Q")
 _SIZE_BITS = (1 << 56) - 1
-_SECTOR = 512
+_SECTOR_BYTES = 512
 _HEAD_BYTES = 4096
 """The metadata is within this many bytes from the start of each file."""
 
@@ -38,7 +38,7 @@ Content = mmap.mmap | bytes
 
 
 class UnreadableLog(EtcdMesosError):
-    """There is no log, or not one of etcd's; the text says why in one line."""
+    """The write-ahead log is missing or damaged.  The one-line message says why."""
 
 
 class Record(NamedTuple):
@@ -57,28 +57,29 @@ class Entry(NamedTuple):
     kind: int
     term: int
     position: int
-    """Its raft index."""
+    """The entry's raft index."""
     data: bytes
 
 
 def read_log_end(data_directory: Path) -> LogEnd:
-    """The end of the log in a data directory that no etcd has open.  Raises UnreadableLog."""
+    """Return the hard state and last log position of a stopped etcd.  Raises UnreadableLog."""
+    # HardState has the fields term (1) and commit (3).  A snapshot has index (1) and term (2).
     state: Message | None = None
-    last: Entry | None = None
+    last_entry: Entry | None = None
     ends = [(0, 0)]
-    with _reading(FOLDER):
+    with _translate_errors(FOLDER):
         for _, record in backwards(data_directory):
             if record.kind == STATE and state is None:
                 state = Message(record.data)
-            elif record.kind == ENTRY and last is None:
-                last = entry_in(record)
-                ends.append((last.term, last.position))
+            elif record.kind == ENTRY and last_entry is None:
+                last_entry = entry_in(record)
+                ends.append((last_entry.term, last_entry.position))
             elif record.kind == SNAPSHOT and state is not None:
                 # A snapshot from the leader replaces the log, once a hard state has committed it.
                 snapshot = Message(record.data)
                 if snapshot.number(1) <= state.number(3):
                     ends.append((snapshot.number(2), snapshot.number(1)))
-            if state is not None and last is not None:
+            if state is not None and last_entry is not None:
                 break
     if state is None:
         raise UnreadableLog("the write-ahead log has no hard state")
@@ -95,40 +96,43 @@ def read_log_end(data_directory: Path) -> LogEnd:
 
 
 def read_ids(data_directory: Path) -> tuple[str, str]:
-    """The IDs of the member and of its cluster.  etcd may run meanwhile.  Raises UnreadableLog."""
+    """Return the member id and the cluster id.  Safe while etcd runs.  Raises UnreadableLog."""
     for file in reversed(files_of(data_directory)):
-        with _reading(file.name), open(file, "rb") as log:
+        with _translate_errors(file.name), open(file, "rb") as log:
             head = log.read(_HEAD_BYTES)
-            for kind, at in frames(head):
+            for kind, offset in frames(head):
                 if kind == METADATA:
-                    ids = Message(record_at(head, at).data)
+                    ids = Message(record_at(head, offset).data)
                     return f"{ids.number(1):016x}", f"{ids.number(2):016x}"
     raise UnreadableLog("the write-ahead log has no metadata")
 
 
 def files_of(data_directory: Path) -> list[Path]:
-    """The files of the log, oldest first.  Raises UnreadableLog."""
+    """Return the files of the log, oldest first.  Raises UnreadableLog."""
     if files := sorted((data_directory / FOLDER).glob("*.wal")):
         return files
     raise UnreadableLog("there is no write-ahead log")
 
 
 def backwards(data_directory: Path) -> Iterator[tuple[Path, Record]]:
-    """The records that etcd would keep, newest first, with their files.  Raises UnreadableLog."""
+    """Yield (file, record), newest first, skipping a torn tail as etcd does.
+
+    Raises UnreadableLog.
+    """
     files = files_of(data_directory)
     for file in reversed(files):
         with opened(file) as log:
-            offsets = array("Q", (at for _, at in frames(log)))
+            offsets = array("Q", (offset for _, offset in frames(log)))
             if file == files[-1]:
                 del offsets[_first_torn(log, offsets) :]
-            for at in reversed(offsets):
-                yield file, record_at(log, at)
+            for offset in reversed(offsets):
+                yield file, record_at(log, offset)
 
 
 @contextmanager
 def opened(path: Path) -> Iterator[Content]:
-    """A file's content.  Errors in reading or parsing it are raised as UnreadableLog."""
-    with _reading(path.name), open(path, "rb") as file:
+    """Map a file into memory.  Errors in reading or parsing it are raised as UnreadableLog."""
+    with _translate_errors(path.name), open(path, "rb") as file:
         if os.fstat(file.fileno()).st_size == 0:
             yield b""  # an empty file cannot be mapped
             return
@@ -137,7 +141,7 @@ def opened(path: Path) -> Iterator[Content]:
 
 
 @contextmanager
-def _reading(name: str) -> Iterator[None]:
+def _translate_errors(name: str) -> Iterator[None]:
     try:
         yield
     except StreamFailed:
@@ -147,71 +151,74 @@ def _reading(name: str) -> Iterator[None]:
 
 
 def frames(log: Content) -> Iterator[tuple[int, int]]:
-    """The type and the offset of each record.  Raises ValueError."""
-    at = _LENGTH.size
-    while at < len(log):
-        size, end = _extent(log, at)
+    """Yield the type and the offset of each record.  Raises ValueError."""
+    offset = _LENGTH.size
+    while offset < len(log):
+        size, end = _record_extent(log, offset)
         # After a crash, the length may be on the disk without the next sector.
-        if size == 0 or log[at] == 0:
+        if size == 0 or log[offset] == 0:
             return
-        # Types below 128 are one byte, and the type comes first.
-        if log[at] != 0x08:
-            raise ValueError(f"no record at offset {at}")
+        # A record starts with 0x08, the protobuf tag of its type.  The next byte is the type.
+        if log[offset] != 0x08:
+            raise ValueError(f"no record at offset {offset}")
         if end > len(log):
             return
-        yield log[at + 1], at
-        at = end + _LENGTH.size
+        yield log[offset + 1], offset
+        offset = end + _LENGTH.size
 
 
-def _extent(log: Content, at: int) -> tuple[int, int]:
-    """The size of the record at this offset, and where its padding ends."""
-    (length,) = _LENGTH.unpack_from(log, at - _LENGTH.size)
+def _record_extent(log: Content, offset: int) -> tuple[int, int]:
+    """Return the size of the record at `offset`, and the offset at which its padding ends."""
+    (length,) = _LENGTH.unpack_from(log, offset - _LENGTH.size)
     size = length & _SIZE_BITS
-    return size, at + size + (length >> 56 & 7 if length >> 63 else 0)
+    # If the top bit of the length is set, bits 56 to 58 hold the number of padding bytes.
+    return size, offset + size + (length >> 56 & 7 if length >> 63 else 0)
 
 
-def record_at(log: Content, at: int) -> Record:
-    """Raises StreamFailed."""
-    size, end = _extent(log, at)
-    fields = Message(log[at : at + size])
+def record_at(log: Content, offset: int) -> Record:
+    """Parse the record at `offset`.  Raises StreamFailed."""
+    size, end = _record_extent(log, offset)
+    fields = Message(log[offset : offset + size])
     return Record(fields.number(1), fields.number(2), fields.text(3), end)
 
 
 def entry_in(record: Record) -> Entry:
-    """Raises StreamFailed."""
+    """Parse the raft entry in an ENTRY record.  Raises StreamFailed."""
     fields = Message(record.data)
     return Entry(fields.number(1), fields.number(2), fields.number(3), fields.text(4))
 
 
 def _first_torn(log: Content, offsets: Sequence[int]) -> int:
-    """How many records precede the first torn one.
+    """Return the position in `offsets` of the first torn record, or their count if none is torn.
 
     etcd syncs after each batch of entries and its hard state.  So only the last batch can be torn,
     and the hard states around it.
     """
     first = len(offsets)
-    for entries in (False, True, False):
-        while first > 1 and (log[offsets[first - 1] + 1] == ENTRY) == entries:
+    # Step back over the trailing non-entries, the last batch of entries, and the non-entries before
+    # it.
+    for is_entry in (False, True, False):
+        while first > 1 and (log[offsets[first - 1] + 1] == ENTRY) == is_entry:
             first -= 1
     torn = (n for n in range(first, len(offsets)) if _is_torn(log, offsets[n], offsets[n - 1]))
     return next(torn, len(offsets))
 
 
-def _is_torn(log: Content, at: int, previous: int) -> bool:
-    """etcd's rule: the record is invalid, and one of its sectors has only zeros."""
-    _, end = _extent(log, at)
-    sectors = range(at - at % _SECTOR, end, _SECTOR)
-    if all(any(log[max(at, start) : min(end, start + _SECTOR)]) for start in sectors):
+def _is_torn(log: Content, offset: int, previous_offset: int) -> bool:
+    """Return whether the record is invalid and has a sector of only zeros, as etcd tests it."""
+    _, end = _record_extent(log, offset)
+    sectors = range(offset - offset % _SECTOR_BYTES, end, _SECTOR_BYTES)
+    if all(any(log[max(offset, start) : min(end, start + _SECTOR_BYTES)]) for start in sectors):
         return False
     try:
-        record = record_at(log, at)
+        record = record_at(log, offset)
     except StreamFailed:
         return True
-    return record.crc != crc32c(record_at(log, previous).crc, record.data)
+    return record.crc != crc32c(record_at(log, previous_offset).crc, record.data)
 
 
 def framed(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
-    """A new frame, and its CRC."""
+    """Return a new frame and its CRC, which continues from `previous_crc`."""
     crc = crc32c(previous_crc, data)
     record = encoded({1: kind, 2: crc, 3: data})
     padding = -len(record) % 8
@@ -220,8 +227,9 @@ def framed(kind: int, data: bytes, previous_crc: int) -> tuple[bytes, int]:
 
 
 def crc32c(previous: int, data: bytes) -> int:
-    """CRC-32C, which the standard library lacks.  It takes about 0.1 s per MiB."""
-    table, crc = _crc_table(), previous ^ 0xFFFFFFFF
+    """Compute CRC-32C, which the standard library lacks.  It takes about 0.1 s per MiB."""
+    table = _crc_table()
+    crc = previous ^ 0xFFFFFFFF
     for byte in data:
         crc = table[(crc ^ byte) & 0xFF] ^ crc >> 8
     return crc ^ 0xFFFFFFFF

@@ -29,7 +29,7 @@ _OPEN, _ENDED = "-open", "-ended"
 
 
 class StoreWithEndings:
-    """An ErasableStore that also keeps the notes, and posts EndingsRead."""
+    """Wraps a record store to note which clusters an operator has ended.  Posts EndingsRead."""
 
     def __init__(
         self,
@@ -43,39 +43,42 @@ class StoreWithEndings:
         self._settings = settings
         self._post = post
         self._origin = ""
-        """Of the record that was last loaded or saved; "" if there was none."""
-        self._opened = False
-        self._posted: frozenset[str] = frozenset()
+        """The origin of the record that was last loaded or saved, or "" if there was none."""
+        self._open_note_written = False
+        self._posted_origins: frozenset[str] = frozenset()
 
     def load(self) -> Record | None:
+        """Load the record, and post EndingsRead if the set of ended clusters has changed."""
         record = self._store.load()
         self._origin = "" if record is None else origin_of(record.framework_id)
         if self._settings.backups is not None:
             with _failure_logged():
-                if (ended := self._origins(_ENDED)) != self._posted:
-                    self._posted = ended
+                if (ended := self._origins_with_suffix(_ENDED)) != self._posted_origins:
+                    self._posted_origins = ended
                     self._post(EndingsRead(origins=ended))
         return record
 
     def save(self, record: Record, /) -> None:
+        """Save the record.  Note when its cluster first serves with backups, or is uninstalled."""
         self._store.save(record)
         self._origin = origin_of(record.framework_id)
         with _failure_logged():
-            if record.served and self._settings.backups is not None and not self._opened:
-                self._replace(self._origin, _ENDED, _OPEN)
-                self._opened = True
+            if record.served and self._settings.backups is not None and not self._open_note_written:
+                self._replace_note(self._origin, _ENDED, _OPEN)
+                self._open_note_written = True
             if record.uninstalling:
-                self._end()
+                self._mark_ended()
 
     def delete(self) -> None:
         self._store.delete()
 
     def put_aside(self) -> str:
+        """Archive the record, note that its cluster has ended, and return the archive's name."""
         name = self._store.put_aside()
-        # -rebuild-record also archives an unreadable record, but its cluster goes on.
+        # -rebuild-record also archives an unreadable record, but its cluster keeps running.
         if self._origin or self._settings.run_mode is RunMode.FORGET:
             with _failure_logged():
-                self._end()
+                self._mark_ended()
         return name
 
     def close(self) -> None:
@@ -90,17 +93,17 @@ class StoreWithEndings:
             if marked and not self._notes.names():
                 self._notes.dissolve()
 
-    def _end(self) -> None:
-        """An unreadable record may be that of any open framework."""
-        for origin in self._origins(_OPEN):
+    def _mark_ended(self) -> None:
+        """Mark this cluster as ended.  If its record was unreadable, mark every open cluster."""
+        for origin in self._origins_with_suffix(_OPEN):
             if self._origin in ("", origin):
-                self._replace(origin, _OPEN, _ENDED)
+                self._replace_note(origin, _OPEN, _ENDED)
 
-    def _replace(self, origin: str, old: str, new: str) -> None:
-        self._notes.write(origin + new, b"")
-        self._notes.remove(origin + old)
+    def _replace_note(self, origin: str, old_suffix: str, new_suffix: str) -> None:
+        self._notes.write(origin + new_suffix, b"")
+        self._notes.remove(origin + old_suffix)
 
-    def _origins(self, suffix: str) -> frozenset[str]:
+    def _origins_with_suffix(self, suffix: str) -> frozenset[str]:
         names = self._notes.names()
         return frozenset(name.removesuffix(suffix) for name in names if name.endswith(suffix))
 

@@ -1,18 +1,17 @@
-"""The record in a file, for one machine: `-zk-framework-persist=file:///DIR`.
+"""Stores the record in a file, for a single machine: `-zk-framework-persist=file:///DIR`.
 
     DIR/<framework name>/            mode 0700
         record.json                  mode 0600: {"record": {...}, "version": 7}
-        record.json.new              a write under way; of no meaning afterwards
-        record.lock                  held for the moment of one write
-        scheduler.lock               held by the acting scheduler for as long as it lives
+        record.json.new              a write in progress; a leftover is ignored
+        record.lock                  held during each write
+        scheduler.lock               held by the active scheduler until it exits
 
-A save replaces the whole file: write beside it, fsync, rename, fsync the folder; so at any moment
-the file holds one whole record, the old or the new.  Compare-and-set compares all bytes with those
-last seen, so it also notices a file that somebody edited or copied back.  The locks are flocks: the
-kernel drops them with the process, and their files are never removed, because a second one of the
-same name would be a second lock.
+A save is atomic: it writes a temporary file, syncs it, renames it, and syncs the folder.
+Compare-and-set compares the whole content, so it also detects a manual edit or a restored copy.
+The locks are flocks, which the kernel releases when the process exits.  Their files are never
+deleted, because a new file with the same name would be a separate lock.
 
-Network file systems are not for this: use ZooKeeper.
+Do not use this store on a network file system.  Use ZooKeeper instead.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ _RECORD_BYTES_MAX = 16 * 1024 * 1024
 
 
 def directory_of(url: str) -> Path:
-    """DIR of `file:///DIR`.  Raises BadUsage."""
+    """Return the directory that a `file:///DIR` URL names.  Raises BadUsage."""
     parts = urlsplit(url)
     path = unquote(parts.path)
     if parts.scheme != "file" or parts.netloc not in ("", "localhost") or parts.query:
@@ -53,10 +52,9 @@ def directory_of(url: str) -> Path:
 
 
 class FileStore:
-    """A RecordStore on `directory`/`framework_name`, which is made if it is not there.
+    """A RecordStore in `directory`/`framework_name`.  Raises BadUsage if that cannot be created.
 
-    Several sessions may be open on one record, as with any store; `hold()` is what keeps a second
-    *scheduler* out.  Raises BadUsage if the folder can't be made or used.
+    Several sessions may open the same record.  Only `hold()` keeps a second scheduler out.
     """
 
     def __init__(self, directory: Path, framework_name: str) -> None:
@@ -64,30 +62,33 @@ class FileStore:
             raise BadUsage(f"not a valid name for a folder: {framework_name!r}")
         self._folder = directory / framework_name
         self._file = self._folder / "record.json"
-        self._seen: bytes | None = None
-        self._found: bytes | None = None
-        """What it may archive: the last data that it read or wrote, even if that is unreadable."""
-        self._held: int | None = None
+        self._last_valid: bytes | None = None
+        """The content that `save` and `delete` expect: the last record loaded or saved."""
+        self._last_seen: bytes | None = None
+        """The content that `put_aside` expects.  This may also be an unreadable record."""
+        self._scheduler_lock_fd: int | None = None
         self._closed = False
         try:
-            _make_durably(self._folder)
-            # Also when it was there before, and whatever the umask took away.
+            _mkdir_durably(self._folder)
+            # The folder may already exist with another mode, and mkdir applies the umask.
             self._folder.chmod(0o700)
         except OSError as error:
-            raise BadUsage(f"cannot store the record in {self._folder}: {_words(error)}") from error
+            raise BadUsage(
+                f"cannot store the record in {self._folder}: {_strerror(error)}"
+            ) from error
 
     def hold(self) -> None:
-        """Be the one acting scheduler on this record until `close()` or the end of the process.
+        """Take the scheduler lock until `close()` or process exit.  Calling this again is harmless.
 
-        Raises BadUsage, naming the process, while another holds it.  Holding twice is no error.
+        Raises BadUsage with the holder's pid if another scheduler has the lock.
         """
-        if self._held is not None:
+        if self._scheduler_lock_fd is not None:
             return
         path = self._folder / "scheduler.lock"
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise StoreUnavailable(f"cannot open {path}: {_words(error)}") from error
+            raise StoreUnavailable(f"cannot open {path}: {_strerror(error)}") from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             os.ftruncate(descriptor, 0)
@@ -101,66 +102,63 @@ class FileStore:
             ) from error
         except OSError as error:
             os.close(descriptor)
-            raise StoreUnavailable(f"cannot lock {path}: {_words(error)}") from error
-        self._held = descriptor
+            raise StoreUnavailable(f"cannot lock {path}: {_strerror(error)}") from error
+        self._scheduler_lock_fd = descriptor
 
     def load(self) -> Record | None:
-        """The stored record, None if there never was one.
-
-        Raises StoreUnavailable and RecordUnreadable, both with the path.
-        """
-        self._refuse_if_closed()
+        """Return the saved record, or None.  Raises StoreUnavailable and RecordUnreadable."""
+        self._raise_if_closed()
         data = self._read()
         if data is not None:
-            self._found = data
+            self._last_seen = data
         record = None if data is None else self._decode(data)
-        self._seen = data
+        self._last_valid = data
         return record
 
     def save(self, record: Record, /) -> None:
-        """Replace what this session last saw; durable when it returns.
+        """Durably replace the record, unless it has changed since this session loaded or saved it.
 
-        Raises SaveConflict, StoreUnavailable (the old record is still there), or SaveUnknown when
-        only the last step, making the rename durable, failed.
+        Raises SaveConflict, StoreUnavailable (the old record remains), or SaveUnknown if only the
+        final sync of the folder failed.
         """
-        self._refuse_if_closed()
+        self._raise_if_closed()
         with self._write_lock():
-            self._require(self._seen)
-            if self._seen is None:
+            self._require_content(self._last_valid)
+            if self._last_valid is None:
                 # Starting at 1 could repeat the bytes of a deleted record that a session has seen.
                 version = time.time_ns() // 1000
             else:
-                version = json.loads(self._seen)["version"]
+                version = json.loads(self._last_valid)["version"]
             data = b'{"record": %b, "version": %d}\n' % (encode(record), version + 1)
             self._replace(data)
-            self._seen = self._found = data
+            self._last_valid = self._last_seen = data
 
     def delete(self) -> None:
-        """Remove what this session last saw; its folder and locks stay.  Raises as `save` does."""
-        self._refuse_if_closed()
+        """Delete the record if it is unchanged, and keep the lock files.  Raises as `save` does."""
+        self._raise_if_closed()
         with self._write_lock():
-            self._require(self._seen)
-            self._take_away(lambda: self._file.unlink(missing_ok=True))
+            self._require_content(self._last_valid)
+            self._remove_durably(lambda: self._file.unlink(missing_ok=True))
 
     def put_aside(self) -> str:
-        """Rename the file to the next free record-<n>.json; returns its path."""
-        self._refuse_if_closed()
+        """Archive the record as the next free record-<n>.json, and return that path."""
+        self._raise_if_closed()
         with self._write_lock():
-            if self._found is not None and self._read() is not None:
-                self._require(self._found)
-            free = (self._folder / f"record-{n}.json" for n in itertools.count(1))
-            aside = next(path for path in free if not path.exists())
-            self._take_away(lambda: self._file.rename(aside))
-        return str(aside)
+            if self._last_seen is not None and self._read() is not None:
+                self._require_content(self._last_seen)
+            candidates = (self._folder / f"record-{n}.json" for n in itertools.count(1))
+            archive = next(path for path in candidates if not path.exists())
+            self._remove_durably(lambda: self._file.rename(archive))
+        return str(archive)
 
     def close(self) -> None:
-        """End the session and let go of the lock."""
+        """End the session, and release the scheduler lock."""
         self._closed = True
-        if self._held is not None:
-            os.close(self._held)
-            self._held = None
+        if self._scheduler_lock_fd is not None:
+            os.close(self._scheduler_lock_fd)
+            self._scheduler_lock_fd = None
 
-    def _require(self, expected: bytes | None) -> None:
+    def _require_content(self, expected: bytes | None) -> None:
         if self._read() != expected:
             raise SaveConflict(
                 f"{self._file} was changed by another process: it has to be read again"
@@ -171,12 +169,12 @@ class FileStore:
             with open(self._file, "rb") as file:
                 data = file.read(_RECORD_BYTES_MAX + 1)
         except FileNotFoundError:
-            # A folder that was removed or unmounted meanwhile is not an empty one.
+            # A deleted or unmounted folder must not be mistaken for a missing record.
             if self._folder.is_dir():
                 return None
             raise StoreUnavailable(f"{self._folder} is gone") from None
         except OSError as error:
-            raise StoreUnavailable(f"cannot read {self._file}: {_words(error)}") from error
+            raise StoreUnavailable(f"cannot read {self._file}: {_strerror(error)}") from error
         return data
 
     def _decode(self, data: bytes) -> Record:
@@ -195,37 +193,38 @@ class FileStore:
             raise type(error)(f"{self._file}: {error}") from error
 
     def _replace(self, data: bytes) -> None:
-        new = self._folder / "record.json.new"
+        temporary = self._folder / "record.json.new"
         try:
             flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
-            with open(os.open(new, flags, 0o600), "wb") as file:
+            with open(os.open(temporary, flags, 0o600), "wb") as file:
                 os.fchmod(file.fileno(), 0o600)
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
-            os.rename(new, self._file)
+            os.rename(temporary, self._file)
         except OSError as error:
             with contextlib.suppress(OSError):
-                new.unlink()
-            raise StoreUnavailable(f"cannot write {self._file}: {_words(error)}") from error
+                temporary.unlink()
+            raise StoreUnavailable(f"cannot write {self._file}: {_strerror(error)}") from error
         try:
             _sync_folder(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} was replaced, but the change may not be durable: {_words(error)}"
+                f"{self._file} was replaced, but the change may not be durable: {_strerror(error)}"
             ) from error
 
-    def _take_away(self, act: Callable[[], object]) -> None:
+    def _remove_durably(self, remove: Callable[[], object]) -> None:
+        """Call `remove`, which deletes or renames the record's file, and then sync the folder."""
         try:
-            act()
+            remove()
         except OSError as error:
-            raise StoreUnavailable(f"cannot move {self._file}: {_words(error)}") from error
-        self._seen = None
+            raise StoreUnavailable(f"cannot move {self._file}: {_strerror(error)}") from error
+        self._last_valid = None
         try:
             _sync_folder(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} was removed, but the change may not be durable: {_words(error)}"
+                f"{self._file} was removed, but the change may not be durable: {_strerror(error)}"
             ) from error
 
     @contextlib.contextmanager
@@ -234,14 +233,14 @@ class FileStore:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise StoreUnavailable(f"cannot open {path}: {_words(error)}") from error
+            raise StoreUnavailable(f"cannot open {path}: {_strerror(error)}") from error
         try:
             _wait_for_lock(descriptor, path)
             yield
         finally:
             os.close(descriptor)
 
-    def _refuse_if_closed(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise StoreUnavailable(f"the record store on {self._folder} is closed")
 
@@ -254,19 +253,19 @@ def _wait_for_lock(descriptor: int, path: Path) -> None:
         except BlockingIOError as error:
             if time.monotonic() > deadline:
                 raise StoreUnavailable(f"{path} is still locked by another process") from error
-            # A blocking flock could not be given a deadline.
+            # Poll, because a blocking flock has no timeout.
             time.sleep(0.01)
         except OSError as error:
-            raise StoreUnavailable(f"cannot lock {path}: {_words(error)}") from error
+            raise StoreUnavailable(f"cannot lock {path}: {_strerror(error)}") from error
         else:
             return
 
 
-def _make_durably(folder: Path) -> None:
-    """mkdir -p that survives a power cut: a folder lost would look like no record."""
+def _mkdir_durably(folder: Path) -> None:
+    """Create and sync `folder` and its parents, so that a power failure cannot lose the record."""
     if folder.is_dir():
         return
-    _make_durably(folder.parent)
+    _mkdir_durably(folder.parent)
     folder.mkdir(mode=0o700, exist_ok=True)
     _sync_folder(folder.parent)
 
@@ -279,5 +278,5 @@ def _sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
-def _words(error: OSError) -> str:
+def _strerror(error: OSError) -> str:
     return os.strerror(error.errno).lower() if error.errno else str(error)

@@ -22,34 +22,33 @@ from etcdmesos.errors import StoreUnavailable
 
 
 class HistoryStore(Protocol):
-    """Every method raises StoreUnavailable, and may take some seconds."""
+    """A folder of named pieces of data.  Each method may block, and raises StoreUnavailable."""
 
     def names(self) -> list[str]:
-        """Of all pieces, sorted."""
+        """Return the sorted names of all pieces."""
         ...
 
     def read(self, name: str) -> bytes:
-        """A piece; empty if it is gone."""
+        """Return a piece's content, or b"" if it does not exist."""
         ...
 
     def write(self, name: str, data: bytes) -> None:
-        """Make a piece, or replace all of it."""
+        """Create or overwrite a piece."""
         ...
 
     def remove(self, name: str) -> None:
-        """Take a piece away, if it is there."""
+        """Delete a piece, if it exists."""
         ...
 
     def dissolve(self) -> None:
-        """Take away all pieces, and what they were in."""
+        """Delete all pieces and their folder."""
         ...
 
 
 class FileHistory:
-    """As files; the folder is made with the first one."""
+    """A HistoryStore with one file per piece.  The first write creates the folder."""
 
     def __init__(self, directory: Path, framework_name: str, folder: str = "history") -> None:
-        """The arguments are as in FileStore."""
         self._folder = directory / framework_name / folder
 
     def names(self) -> list[str]:
@@ -58,7 +57,7 @@ class FileHistory:
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise _no_file(self._folder, error) from error
+            raise _file_error(self._folder, error) from error
 
     def read(self, name: str) -> bytes:
         try:
@@ -66,71 +65,76 @@ class FileHistory:
         except FileNotFoundError:
             return b""
         except OSError as error:
-            raise _no_file(self._folder / name, error) from error
+            raise _file_error(self._folder / name, error) from error
 
     def write(self, name: str, data: bytes) -> None:
         path = self._folder / name
-        new = path.with_suffix(".new")
+        temporary = path.with_suffix(".new")
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
-            with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with open(
+                os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb"
+            ) as file:
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
-            new.rename(path)
+            temporary.rename(path)
         except OSError as error:
-            raise _no_file(path, error) from error
+            raise _file_error(path, error) from error
 
     def remove(self, name: str) -> None:
         try:
             (self._folder / name).unlink(missing_ok=True)
         except OSError as error:
-            raise _no_file(self._folder / name, error) from error
+            raise _file_error(self._folder / name, error) from error
 
     def dissolve(self) -> None:
+        """Delete all pieces and their folder."""
         for name in self.names():
             self.remove(name)
         with contextlib.suppress(OSError):
             self._folder.rmdir()
 
 
-def _no_file(path: Path, error: OSError) -> StoreUnavailable:
+def _file_error(path: Path, error: OSError) -> StoreUnavailable:
     return StoreUnavailable(f"{path}: {error.strerror or error}")
 
 
 class ZooKeeperHistory:
-    """As znodes, with the access control of the record."""
+    """A HistoryStore with one znode per piece, and the same ACL as the record."""
 
     def __init__(
         self, session: ZooKeeperSession, path: str, framework_name: str, folder: str = "history"
     ) -> None:
-        """The arguments are as in ZooKeeperStore."""
         self._session = session
         self._folder = f"{path}/{framework_name}/{folder}"
 
     def names(self) -> list[str]:
-        found = self._ask(lambda client: client.get_children_async(self._folder))
-        return sorted(found or [])
+        children = self._request_or_none(lambda client: client.get_children_async(self._folder))
+        return sorted(children or [])
 
     def read(self, name: str) -> bytes:
-        found = self._ask(lambda client: client.get_async(f"{self._folder}/{name}"))
-        return b"" if found is None else bytes(found[0])
+        data_and_stat = self._request_or_none(
+            lambda client: client.get_async(f"{self._folder}/{name}")
+        )
+        return b"" if data_and_stat is None else bytes(data_and_stat[0])
 
     def write(self, name: str, data: bytes) -> None:
         znode = f"{self._folder}/{name}"
-        if self._ask(lambda client: client.set_async(znode, data)) is None:
-            self._ask(lambda client: client.create_async(znode, data, makepath=True))
+        if self._request_or_none(lambda client: client.set_async(znode, data)) is None:
+            self._request_or_none(lambda client: client.create_async(znode, data, makepath=True))
 
     def remove(self, name: str) -> None:
-        self._ask(lambda client: client.delete_async(f"{self._folder}/{name}"))
+        self._request_or_none(lambda client: client.delete_async(f"{self._folder}/{name}"))
 
     def dissolve(self) -> None:
+        """Delete all pieces and their parent znode."""
         for name in self.names():
             self.remove(name)
-        self._ask(lambda client: client.delete_async(self._folder))
+        self._request_or_none(lambda client: client.delete_async(self._folder))
 
-    def _ask(self, request: Callable[[KazooClient], Any]) -> Any:
-        """The answer; None if there is no such znode, or there is one already."""
+    def _request_or_none(self, request: Callable[[KazooClient], Any]) -> Any:
+        """Return the request's result, or None if its znode is missing or already exists."""
         try:
             return self._session.ask(request)
         except (NoNodeError, NodeExistsError):

@@ -18,8 +18,11 @@ from pathlib import Path
 from etcdmesos.errors import Unavailable
 
 KEPT = 3
-"""The number of sets to keep, including the current one.  Each has about 45 MB.  As many different
-etcds are kept too, because members keep theirs however often the scheduler is upgraded."""
+"""The number of recent sets to keep, including the current one.  Each has about 45 MB.
+
+The same number of distinct etcd binaries is kept too, because members may keep running an old etcd
+through any number of scheduler upgrades.
+"""
 
 
 def keep(folder: Path, files: Mapping[str, Path]) -> list[Path]:
@@ -51,13 +54,13 @@ def keep(folder: Path, files: Mapping[str, Path]) -> list[Path]:
 
 
 def _to_keep(sets: list[Path]) -> list[Path]:
-    """Select from `sets`, which are sorted newest first, those that stay."""
+    """Return the newest sets, plus the newest set of each recent etcd.  `sets` is newest first."""
     if len(sets) <= KEPT:
-        return sets  # without reading each etcd, at every start
-    newest_with = dict[str, Path]()
+        return sets  # avoids hashing each etcd at every start
+    newest_by_etcd = dict[str, Path]()
     for entry in sets:
-        newest_with.setdefault(_etcd_hash(entry), entry)
-    wanted = {*sets[:KEPT], *[*newest_with.values()][:KEPT]}
+        newest_by_etcd.setdefault(_etcd_hash(entry), entry)
+    wanted = {*sets[:KEPT], *[*newest_by_etcd.values()][:KEPT]}
     return [entry for entry in sets if entry in wanted]
 
 
@@ -79,14 +82,15 @@ def _sha256(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def _copy(files: Mapping[str, Path], to: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=to.parent, prefix=".new-") as temporary:
+def _copy(files: Mapping[str, Path], destination: Path) -> None:
+    """Copy `files` into a new folder, which appears atomically."""
+    with tempfile.TemporaryDirectory(dir=destination.parent, prefix=".new-") as temporary:
         staged = Path(temporary) / "set"
         staged.mkdir(mode=0o755)
         for name, path in files.items():
-            shutil.copy(path, staged / name)  # with its mode: it is to be executable
+            shutil.copy(path, staged / name)  # also copies the executable bit
         try:
-            staged.rename(to)
+            staged.rename(destination)
         except OSError:
-            if not to.is_dir():  # otherwise another scheduler has just done the same
+            if not destination.is_dir():  # otherwise another scheduler has just done the same
                 raise

@@ -1,7 +1,7 @@
-"""The record in this process' memory, for a scheduler without `-zk-framework-persist`.
+"""Stores the record in memory, for a scheduler without `-zk-framework-persist`.
 
-Several stores may share one MemoryPlace, each a session of its own, as several schedulers share a
-znode.  What is kept is the encoded record: nothing passes here that a real store would refuse.
+Several stores may share one MemoryBackend, as several schedulers share a znode.  The record is
+stored encoded, so that an encoding error shows here as it would in a real store.
 """
 
 from __future__ import annotations
@@ -17,66 +17,67 @@ from etcdmesos.errors import SaveConflict, StoreUnavailable
 
 @define
 class MemoryPlace:
-    """What sessions share: the stored bytes and how often they were written."""
+    """The state that MemoryStore sessions share: the encoded record and its version."""
 
     data: bytes | None = None
     version: int = 0
     aside: list[bytes] = field(factory=list)
-    """What was put aside, oldest first."""
+    """The archived records, oldest first."""
     lock: threading.Lock = field(factory=threading.Lock, repr=False)
 
 
 class MemoryStore:
-    """A RecordStore on `place`, by default on one that nobody else knows."""
+    """A RecordStore in memory.  By default it has a private backend."""
 
-    def __init__(self, place: MemoryPlace | None = None) -> None:
-        self._place = MemoryPlace() if place is None else place
-        # A session that has loaded nothing takes the place for empty, as the other stores do.
+    def __init__(self, backend: MemoryPlace | None = None) -> None:
+        self._place = MemoryPlace() if backend is None else backend
+        # As in the other stores, a session that has not loaded yet expects no record.
         self._seen = 0
-        self._found: int | None = None
-        """What it may archive: the last version that it read or wrote, even an unreadable one."""
+        """The version that `save` and `delete` expect."""
+        self._last_seen_version: int | None = None
+        """The version that `put_aside` expects: the last read or written, even if unreadable."""
         self._closed = False
 
     def load(self) -> Record | None:
-        """The stored record, None if there never was one.  Raises RecordUnreadable."""
-        self._refuse_if_closed()
+        """Return the saved record, or None.  Raises RecordUnreadable."""
+        self._raise_if_closed()
         with self._place.lock:
             data, version = self._place.data, self._place.version
-        self._found = version
+        self._last_seen_version = version
         record = None if data is None else decode(data)
         self._seen = version
         return record
 
     def save(self, record: Record, /) -> None:
-        """Keep `record` in place of what this session last saw.  Raises SaveConflict."""
-        self._refuse_if_closed()
+        """Replace the record.  Raises SaveConflict if another session has changed it."""
+        self._raise_if_closed()
         data = encode(record)
         with self._place.lock:
-            self._require(self._seen)
+            self._require_version(self._seen)
             self._place.data = data
             self._place.version += 1
-            self._seen = self._found = self._place.version
+            self._seen = self._last_seen_version = self._place.version
 
     def delete(self) -> None:
-        """Forget the record this session last saw.  Raises SaveConflict."""
-        self._refuse_if_closed()
+        """Delete the record.  Raises SaveConflict if another session has changed it."""
+        self._raise_if_closed()
         with self._place.lock:
-            self._require(self._seen)
+            self._require_version(self._seen)
             self._empty()
 
     def put_aside(self) -> str:
-        """Keep what is stored as another entry of `aside`; returns its name."""
-        self._refuse_if_closed()
+        """Move the record to the backend's archive, and return the name of that entry."""
+        self._raise_if_closed()
         with self._place.lock:
             if self._place.data is None:
                 raise StoreUnavailable("there is no record to archive")
-            if self._found is not None:
-                self._require(self._found)
+            if self._last_seen_version is not None:
+                self._require_version(self._last_seen_version)
             self._place.aside.append(self._place.data)
             self._empty()
             return f"aside {len(self._place.aside)}"
 
-    def _require(self, version: int) -> None:
+    def _require_version(self, version: int) -> None:
         if self._place.version != version:
             raise SaveConflict("the record was changed by another process: it has to be read again")
 
@@ -86,9 +87,9 @@ class MemoryStore:
         self._seen = self._place.version
 
     def close(self) -> None:
-        """End the session; the place keeps what it holds."""
+        """End the session.  The backend keeps the record."""
         self._closed = True
 
-    def _refuse_if_closed(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise StoreUnavailable("the record store is closed")

@@ -1,23 +1,23 @@
-"""The record in ZooKeeper: `-zk-framework-persist=zk://h1:2181,h2:2181,h3:2181/path`.
+"""Stores the record in ZooKeeper: `-zk-framework-persist=zk://h1:2181,h2:2181,h3:2181/path`.
 
     /path/<framework name>/record         the record, as JSON
     /path/<framework name>/record/pin-…   ephemeral, for the duration of one write
-    /path/<framework name>/framework_id   its framework id alone, for operators
-    /path/<framework name>/record-<n>     records that were put aside
+    /path/<framework name>/framework_id   a copy of its framework id, for operators
+    /path/<framework name>/record-<n>     archived records
 
-A save is one compare-and-set on the record's znode version, together with the framework id when
-that changed.  kazoo's retry is not used for it: after a lost answer it would find one's own write
-and call it a conflict.
+A save is one compare-and-set on the record's znode version, which also updates the framework id if
+that has changed.  It does not use kazoo's retry, which would mistake its own write for a conflict
+after a lost response.
 
-A version alone is no fence, because it starts again when the znode is deleted and created again,
-and a transaction can compare nothing else.  So a writer first creates a child of the record, its
-pin, and then checks that the record's last change is the one that it has seen.  Its transaction
-deletes the pin.  No client can delete the record without deleting the pin, and then that
-transaction fails.
+The version alone cannot fence a writer, because it restarts when the znode is deleted and
+recreated.  A transaction can compare nothing else.  So a writer first creates a child of the
+record, its pin, and then checks that the record's last change is the one that it has seen.  Its
+transaction deletes the pin.  No client can delete the record without deleting the pin, and then
+that transaction fails.
 
-A write whose answer was lost may linger in kazoo's queue or on its way.  It cannot overtake the
-next `load`: requests of one session are carried out in order, and those of a connection that the
-session has left are refused.
+A write whose response was lost may still be in kazoo's queue or on the network.  It cannot take
+effect after the next `load`, because ZooKeeper executes a session's requests in order, and rejects
+requests from a connection that the session has left.
 """
 
 from __future__ import annotations
@@ -74,181 +74,203 @@ log = get_logger(__name__)
 
 
 RECORD_BYTES_MAX = 1_000_000
-"""A server drops the connection at a request of 1 MiB (jute.maxbuffer); some is left for the rest
-of the request."""
+"""The largest record.
+
+The whole request must stay below 1 MiB (jute.maxbuffer), or the server drops the connection.
+"""
 _NO_SUCH_VERSION = 2**31 - 1
 
 
 class ZooKeeperStore:
-    """An ErasableStore on `/path/<framework_name>/record`; the path is made at the first save.
+    """An ErasableStore at `/path/<framework_name>/record`.  The first save creates the path.
 
-    Any number of them may share one session.  Every call ends within a few times the
-    session's `answer_seconds`.
+    Several stores may share one session.  Each call takes at most a few times the session's
+    `request_timeout`.
     """
 
     def __init__(self, session: ZooKeeperSession, path: str, framework_name: str) -> None:
-        """`path` is absolute.  Raises BadUsage for a name that can't be a znode's."""
+        """Use znodes under the absolute `path`.  Raises BadUsage for an invalid framework name."""
         if not framework_name or "/" in framework_name:
             raise BadUsage(f"not a valid name for a znode: {framework_name!r}")
         self._session = session
         self._folder = znode_path(f"{path}/{framework_name}", repr(framework_name))
-        self._record = f"{self._folder}/record"
-        self._framework_id = f"{self._folder}/framework_id"
-        self._pin = f"{self._record}/pin-{uuid.uuid4().hex}"
-        self._seen: ZnodeStat | None = None
-        """The record that this object may replace."""
-        self._found: ZnodeStat | None = None
-        """What it may archive: the last data that it read or wrote, even if that is unreadable."""
-        self._framework_id_seen: str | None = None
+        self._record_path = f"{self._folder}/record"
+        self._framework_id_path = f"{self._folder}/framework_id"
+        self._pin_path = f"{self._record_path}/pin-{uuid.uuid4().hex}"
+        self._last_valid: ZnodeStat | None = None
+        """The stat that `save` and `delete` expect: that of the last record loaded or saved."""
+        self._last_seen: ZnodeStat | None = None
+        """The stat that `put_aside` expects.  This may also be that of an unreadable record."""
+        self._saved_framework_id: str | None = None
         self._closed = False
 
     def load(self) -> Record | None:
-        """The stored record as of the moment of the call, None if there is none.
+        """Return the saved record with a linearizable read, or None if there is none.
 
-        Waits for a connection if need be.  Raises StoreUnavailable and RecordUnreadable, both with
-        the path.
+        Waits for a connection if necessary.  Raises StoreUnavailable and RecordUnreadable.
         """
-        self._refuse_if_closed()
+        self._raise_if_closed()
         wait = self._session.answer_seconds
         try:
             self._session.catch_up(wait_seconds=wait)
-            data, stat = self._session.ask(lambda client: client.get_async(self._record))
+            data, stat = self._session.ask(lambda client: client.get_async(self._record_path))
         except NoNodeError:
-            self._seen = self._framework_id_seen = None
+            self._last_valid = self._saved_framework_id = None
             return None
         except (AnswerLost, NotConnected, KazooException) as error:
-            raise _unavailable(f"cannot read {self._record}", error) from error
-        self._found = stat
+            raise _unavailable(f"cannot read {self._record_path}", error) from error
+        self._last_seen = stat
         try:
             record = decode(data)
         except RecordUnreadable as error:
-            raise type(error)(f"{self._record} in ZooKeeper: {error}") from error
-        self._seen = stat
+            raise type(error)(f"{self._record_path} in ZooKeeper: {error}") from error
+        self._last_valid = stat
         return record
 
     def save(self, record: Record, /) -> None:
-        """Replace what this object last saw; a quorum of the servers has it when this returns.
+        """Replace the record, unless it has changed since this store loaded or saved it.
 
-        Raises SaveConflict, SaveUnknown when the answer was lost, or StoreUnavailable: no
-        connection (which is not waited for), no permission, larger than 1 MB.
+        Returns once a quorum has the write.  Raises SaveConflict, or SaveUnknown if the response
+        was lost.  Raises StoreUnavailable at once if there is no connection or permission, or the
+        record exceeds 1 MB.
         """
-        self._refuse_if_closed()
-        data, framework_id = encode(record), record.framework_id.encode()
+        self._raise_if_closed()
+        data = encode(record)
+        framework_id = record.framework_id.encode()
         if len(data) > RECORD_BYTES_MAX:
             raise StoreUnavailable(
                 f"the record has {len(data)} bytes, but ZooKeeper accepts at most "
                 f"{RECORD_BYTES_MAX}"
             )
-        seen, acl = self._seen, self._session.acl
-        if seen is None:
-            self._prepare(lambda: self._session.make_path(self._folder))
-        id_changed = record.framework_id != self._framework_id_seen
-        id_is_there = id_changed and self._is_there(self._framework_id)
+        expected = self._last_valid
+        acl = self._session.acl
+        if expected is None:
+            self._before_write(lambda: self._session.make_path(self._folder))
+        id_changed = record.framework_id != self._saved_framework_id
+        id_exists = id_changed and self._exists(self._framework_id_path)
 
         def write(transaction: TransactionRequest) -> None:
-            if seen is None:
-                # Only a set answers with the znode's state, which the next write compares.
-                transaction.create(self._record, acl=acl)
-            transaction.set_data(self._record, data, version=seen.version if seen else 0)
-            if id_is_there:
-                transaction.set_data(self._framework_id, framework_id)
+            if expected is None:
+                # Create it empty, because only set_data returns the stat that the next save needs.
+                transaction.create(self._record_path, acl=acl)
+            transaction.set_data(
+                self._record_path, data, version=expected.version if expected else 0
+            )
+            if id_exists:
+                transaction.set_data(self._framework_id_path, framework_id)
             elif id_changed:
-                transaction.create(self._framework_id, framework_id, acl=acl)
+                transaction.create(self._framework_id_path, framework_id, acl=acl)
 
-        results = self._commit(write)[1:] if seen is None else self._commit_over(seen, write)
-        self._seen = self._found = results[0]
-        self._framework_id_seen = record.framework_id
+        results = (
+            self._commit(write)[1:]
+            if expected is None
+            else self._commit_if_unchanged(expected, write)
+        )
+        self._last_valid = self._last_seen = results[0]
+        self._saved_framework_id = record.framework_id
 
     def try_writing(self) -> None:
         """Test the permission to save, and change nothing.  Raises StoreUnavailable, SaveUnknown.
 
         ZooKeeper checks the operations of a transaction in order, and the last one here must fail.
         """
-        parent, exists = self._folder, self._is_there(self._record)
-        while parent and not self._is_there(parent):
+        parent = self._folder
+        record_exists = self._exists(self._record_path)
+        while parent and not self._exists(parent):
             parent = parent.rpartition("/")[0]
 
-        def rehearse(transaction: TransactionRequest) -> None:
+        def dry_run(transaction: TransactionRequest) -> None:
             transaction.create(f"{parent}/etcd-mesos-check", acl=self._session.acl)
-            if exists:
-                transaction.set_data(self._record, b"", version=_NO_SUCH_VERSION)
+            if record_exists:
+                transaction.set_data(self._record_path, b"", version=_NO_SUCH_VERSION)
             transaction.check("/", _NO_SUCH_VERSION)
 
         with suppress(SaveConflict):
-            self._commit(rehearse)
+            self._commit(dry_run)
 
     def delete(self) -> None:
-        """Remove the record that this object last saw, and the framework id; what others keep in
-        the folder stays.  Raises as `save` does."""
-        self._refuse_if_closed()
-        seen = self._seen
-        if seen is None:
-            if self._is_there(self._record):
+        """Delete the record, if it is unchanged, and the framework id.  Raises as `save` does.
+
+        The other znodes in the folder remain.
+        """
+        self._raise_if_closed()
+        expected = self._last_valid
+        if expected is None:
+            if self._exists(self._record_path):
                 raise self._conflict()
             return
-        id_is_there = self._is_there(self._framework_id)
+        id_exists = self._exists(self._framework_id_path)
 
         def remove(transaction: TransactionRequest) -> None:
-            transaction.delete(self._record, version=seen.version)
-            if id_is_there:
-                transaction.delete(self._framework_id)
+            transaction.delete(self._record_path, version=expected.version)
+            if id_exists:
+                transaction.delete(self._framework_id_path)
 
-        self._commit_over(seen, remove, removes=True)
-        self._seen = self._framework_id_seen = None
+        self._commit_if_unchanged(expected, remove, removes=True)
+        self._last_valid = self._saved_framework_id = None
 
     def put_aside(self) -> str:
-        """Move what is stored to a znode record-<number> beside it, whose path is returned.
+        """Archive the record as the sibling znode record-<number>, and return that path.
 
-        The framework id stays.  Raises SaveUnknown, StoreUnavailable, or SaveConflict if this
-        object has seen other data.
+        The framework id stays.  Raises SaveUnknown, StoreUnavailable, or SaveConflict if the record
+        has changed since this store last read or wrote it.
         """
-        self._refuse_if_closed()
-        # A server that is behind would have us move what is not stored any more: a conflict.
-        self._prepare(self._session.catch_up)
-        data, stat = self._prepare(
-            lambda: self._session.ask(lambda client: client.get_async(self._record))
+        self._raise_if_closed()
+        # A stale read from a lagging server would cause a false conflict.
+        self._before_write(self._session.catch_up)
+        data, stat = self._before_write(
+            lambda: self._session.ask(lambda client: client.get_async(self._record_path))
         )
-        if self._found is not None and _last_change(stat) != _last_change(self._found):
+        if self._last_seen is not None and _last_change(stat) != _last_change(self._last_seen):
             raise self._conflict()
 
         def move(transaction: TransactionRequest) -> None:
-            transaction.create(f"{self._record}-", data, acl=self._session.acl, sequence=True)
-            transaction.delete(self._record, version=stat.version)
+            transaction.create(f"{self._record_path}-", data, acl=self._session.acl, sequence=True)
+            transaction.delete(self._record_path, version=stat.version)
 
-        results = self._commit_over(stat, move, removes=True)
-        self._seen = None
+        results = self._commit_if_unchanged(stat, move, removes=True)
+        self._last_valid = None
         return str(results[0])
 
     def close(self) -> None:
-        """Take no more calls; the session is its owner's to close."""
+        """Reject further calls.  The session stays open, because the caller owns it."""
         self._closed = True
 
-    def _is_there(self, znode: str) -> bool:
-        """Raises StoreUnavailable."""
+    def _exists(self, znode: str) -> bool:
+        """Return whether `znode` exists.  Raises StoreUnavailable."""
         ask = self._session.ask
-        return self._prepare(lambda: ask(lambda client: client.exists_async(znode))) is not None
+        return (
+            self._before_write(lambda: ask(lambda client: client.exists_async(znode))) is not None
+        )
 
-    def _prepare(self, step: Callable[[], Any]) -> Any:
-        """What comes before the write itself: whatever fails here, the record was not touched."""
+    def _before_write(self, step: Callable[[], Any]) -> Any:
+        """Run a step that cannot change the record, so that any failure is StoreUnavailable."""
         try:
             return step()
         except (AnswerLost, NotConnected, KazooException) as error:
             raise self._cannot_write(error) from error
 
-    def _commit_over(
-        self, seen: ZnodeStat, fill: Callable[[TransactionRequest], None], *, removes: bool = False
+    def _commit_if_unchanged(
+        self,
+        expected: ZnodeStat,
+        fill: Callable[[TransactionRequest], None],
+        *,
+        removes: bool = False,
     ) -> list[Any]:
-        """Commit a transaction only if the record is still `seen`.  Raises as `save` does."""
+        """Commit the operations that `fill` adds, only if the record still has the `expected` stat.
+
+        Set `removes` if they delete the record.  Raises as `save` does.
+        """
         with self._pinned() as own_pins:
-            children, stat = self._ask_record(
-                lambda client: client.get_children_async(self._record, include_data=True)
+            children, stat = self._request_on_record(
+                lambda client: client.get_children_async(self._record_path, include_data=True)
             )
-            if _last_change(stat) != _last_change(seen):
+            if _last_change(stat) != _last_change(expected):
                 if not own_pins:
                     self.try_writing()  # a missing permission is the more useful error
                 raise self._conflict()
-            # A writer that hangs must not keep the record from being removed.
-            all_pins = {f"{self._record}/{child}" for child in children}
+            # Delete the other writers' pins too, so that a hung writer cannot block the removal.
+            all_pins = {f"{self._record_path}/{child}" for child in children}
             pins = own_pins | all_pins if removes else own_pins
 
             def unpin_and_fill(transaction: TransactionRequest) -> None:
@@ -260,36 +282,40 @@ class ZooKeeperStore:
 
     @contextmanager
     def _pinned(self) -> Iterator[set[str]]:
-        """Create this object's pin, and delete it again if the write is rejected.
+        """Create an ephemeral child, the pin, to detect a deletion of the record during a write.
 
-        After a lost answer the pin stays until the next write, or the end of the session.
+        Yields its path in a set, and deletes it if the write is rejected.  After a lost response,
+        the pin stays until the next write or the end of the session.
         """
         create = partial(KazooClient.create_async, acl=self._session.acl, ephemeral=True)
-        pins = {self._pin}
+        pins = {self._pin_path}
         try:
-            self._ask_record(lambda client: create(client, self._pin))
+            self._request_on_record(lambda client: create(client, self._pin_path))
         except StoreForbidden:
             pins = set()  # an ACL may allow writes but no children, and saves must still work
         try:
             yield pins
         except (SaveConflict, StoreForbidden):
             with suppress(AnswerLost, NotConnected, KazooException):
-                self._session.ask(lambda client: client.delete_async(self._pin))
+                self._session.ask(lambda client: client.delete_async(self._pin_path))
             raise
 
-    def _ask_record(self, request: Callable[[KazooClient], Any]) -> Any:
+    def _request_on_record(self, request: Callable[[KazooClient], Any]) -> Any:
         """Send a request that needs the record's znode, but does not change its data."""
         try:
             return self._session.ask(request)
         except NodeExistsError:
-            return None  # the pin of an earlier write serves as well
+            return None  # reuse the pin that an earlier write left
         except NoNodeError as error:
             raise self._conflict() from error
         except (AnswerLost, NotConnected, KazooException) as error:
             raise self._cannot_write(error) from error
 
     def _commit(self, fill: Callable[[TransactionRequest], None]) -> list[Any]:
-        """The results of one transaction.  Raises as `save` does."""
+        """Commit the operations that `fill` adds, and return their results.
+
+        Raises as `save` does.
+        """
 
         def request(client: KazooClient) -> Any:
             transaction = client.transaction()
@@ -298,15 +324,15 @@ class ZooKeeperStore:
 
         try:
             results: list[Any] = self._session.ask(request)
-            for failed in results:
+            for result in results:
                 # These two only say that another operation of the transaction failed.
-                if isinstance(failed, Exception) and not isinstance(
-                    failed, RolledBackError | RuntimeInconsistency
+                if isinstance(result, Exception) and not isinstance(
+                    result, RolledBackError | RuntimeInconsistency
                 ):
-                    raise failed
+                    raise result
         except AnswerLost as error:
             raise SaveUnknown(
-                f"{self._record} may or may not have been written: {error}"
+                f"{self._record_path} may or may not have been written: {error}"
             ) from error
         except (BadVersionError, NodeExistsError, NoNodeError, NotEmptyError) as error:
             raise self._conflict() from error
@@ -316,13 +342,13 @@ class ZooKeeperStore:
 
     def _conflict(self) -> SaveConflict:
         return SaveConflict(
-            f"{self._record} was changed by another process: it has to be read again"
+            f"{self._record_path} was changed by another process: it has to be read again"
         )
 
     def _cannot_write(self, error: Exception) -> StoreUnavailable:
-        return _unavailable(f"cannot write {self._record}", error)
+        return _unavailable(f"cannot write {self._record_path}", error)
 
-    def _refuse_if_closed(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise StoreUnavailable(f"the record store on {self._folder} is closed")
 
@@ -332,77 +358,80 @@ def _last_change(stat: ZnodeStat) -> tuple[int, int]:
     return stat.mzxid, stat.mtime
 
 
-def _unavailable(what: str, error: Exception) -> StoreUnavailable:
-    kind = StoreForbidden if forbidden(error) else StoreUnavailable
-    return kind(f"{what}: {words(error)}")
+def _unavailable(context: str, error: Exception) -> StoreUnavailable:
+    error_class = StoreForbidden if forbidden(error) else StoreUnavailable
+    return error_class(f"{context}: {words(error)}")
 
 
 LOOK_EVERY = 600.0
-"""Seconds: somebody may have set it by hand, one way or the other."""
+"""Seconds between checks, because an operator may change the ACLs at any time."""
 HISTORY = "history"
-"""The only znode there that has data below it for long."""
+"""The only child znode whose own children keep data for long."""
 AGAIN = 5.0
-"""Seconds after which it is tried again where there was no answer."""
+"""The delay before the next check when ZooKeeper did not respond."""
 _CLOSE_SECONDS = 2.0
 
 
 class RecordGuard:
-    """Keeps others from changing what a cluster has in ZooKeeper.
+    """Restricts the ACLs of the cluster's znodes, and posts RecordExposed if it cannot.
 
-    A znode keeps the access control list with which it was made, so what was there before
-    schedulers had a user stays open to everybody.  Only the scheduler that holds the cluster ends
-    that: if it had no user yet, and a standby did this, the holder could save nothing any more.
-
-    Posts RecordExposed when ZooKeeper does not allow it.
+    Znodes that were created before the schedulers had a ZooKeeper user stay world-writable.  Only
+    the active scheduler restricts them.  A standby could lock out an active scheduler that has no
+    user yet.
     """
 
     def __init__(self, session: ZooKeeperSession, folder: str, post: Post[Event]) -> None:
-        """`session` is its owner's to close; `folder` is `/path/<framework name>`."""
+        """Start guarding `folder`, which is `/path/<framework name>`.
+
+        The caller owns `session`.
+        """
         self._session = session
         self._folder = folder
         self._post = post
-        self._holds = False
-        self._told = ""
-        self._lookout = Lookout("zookeeper-guard", session, self._look)
-        self._lookout.start()
+        self._is_leader = False
+        self._posted_reason = ""
+        self._watcher = Lookout("zookeeper-guard", session, self._check_acls)
+        self._watcher.start()
 
     def pass_on(self, event: Event) -> None:
-        """What the election says; it goes on to `post`."""
+        """Post an election event, and track whether this scheduler is the active one."""
         self._post(event)
         if isinstance(event, LeadershipGained | LeadershipLost):
-            self._holds = isinstance(event, LeadershipGained)
-            self._lookout.wake()
+            self._is_leader = isinstance(event, LeadershipGained)
+            self._watcher.wake()
 
     def close(self) -> None:
-        """Look no more.  2 s at the very most."""
-        self._lookout.close(_CLOSE_SECONDS)
+        """Stop checking.  Takes at most 2 s."""
+        self._watcher.close(_CLOSE_SECONDS)
 
-    def _look(self) -> float:
-        if not self._holds:
+    def _check_acls(self) -> float:
+        """Restrict the ACLs if this scheduler is active.  Return the seconds to the next check."""
+        if not self._is_leader:
             return LOOK_EVERY
         try:
-            reason = "; ".join(self._left_open())
+            reason = "; ".join(self._restrict_acls())
         except (AnswerLost, NotConnected):
             return AGAIN
-        if reason != self._told:
-            self._told = reason
+        if reason != self._posted_reason:
+            self._posted_reason = reason
             self._post(RecordExposed(reason=reason))
         return LOOK_EVERY
 
-    def _left_open(self) -> Iterator[str]:
-        """Close what is open to everybody.  Yields what could not be closed, and why."""
-        ask, folder = self._session.ask, self._folder
+    def _restrict_acls(self) -> Iterator[str]:
+        """Restrict each world-writable znode, and yield a message for each that fails."""
+        ask = self._session.ask
+        folder = self._folder
         try:
             names = ask(partial(KazooClient.get_children_async, path=folder))
             if HISTORY in names:
                 pieces = ask(partial(KazooClient.get_children_async, path=f"{folder}/{HISTORY}"))
                 names = [*names, *(f"{HISTORY}/{piece}" for piece in pieces)]
-        except KazooException:  # it is gone, or not for us to see
+        except KazooException:  # the folder is gone, or this user may not list it
             return
         for znode in (folder, *(f"{folder}/{name}" for name in sorted(names))):
             try:
                 entries, stat = ask(partial(KazooClient.get_acls_async, path=znode))
-                if not any(map(_lets_all_change, entries)):
+                if not any(map(_is_world_writable, entries)):
                     continue
                 kept = [entry for entry in entries if entry.id.scheme != "world"]
                 acl = [*self._session.acl, *kept]
@@ -421,5 +450,5 @@ class RecordGuard:
                 yield f"{znode} is world-writable: ZooKeeper answered {type(error).__name__}"
 
 
-def _lets_all_change(entry: ACL) -> bool:
+def _is_world_writable(entry: ACL) -> bool:
     return entry.id.scheme == "world" and bool(entry.perms & ~Permissions.READ)

@@ -1,8 +1,8 @@
-"""ZooKeeper: where it is, who we are there, and questions to it that end within a limit.
+"""A ZooKeeper client: URLs, authentication, TLS, and requests with timeouts.
 
-One ZooKeeperSession is one kazoo client; record, election and master detection share it.  Nothing
-here knows what is asked for.  kazoo's own retries are used for connecting only, never for a
-request: what became of a request is for its sender to find out.
+A ZooKeeperSession wraps one kazoo client, which the record store, the election and the master
+detector share.  kazoo retries only connections, never requests.  After a lost response, the caller
+must find out whether its request took effect.
 """
 
 from __future__ import annotations
@@ -38,27 +38,30 @@ from etcdmesos.adapters.http import host_names
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
 
-# ZooKeeper over TLS: what kazoo needs for it.
+# TLS support for kazoo
 
 
 @frozen
 class ZooKeeperTls:
-    """Files in PEM, which are read anew for each connection."""
+    """The paths of the PEM files for TLS, which are reread for each connection."""
 
     ca_file: str
     cert_file: str = ""
-    """Our own; "" for a ZooKeeper that wants none."""
+    """The client certificate, or "" if ZooKeeper requires none."""
     key_file: str = ""
 
     def options(self) -> dict[str, Any]:
-        """For a KazooClient.  Raises BadUsage."""
+        """Return the KazooClient arguments that enable TLS.  Raises BadUsage."""
         tls_identity = of_files(self.ca_file, self.cert_file, self.key_file, keep_valid=True)
-        return {"use_ssl": True, "handler": _Handler(tls_identity)}
+        return {"use_ssl": True, "handler": _TlsHandler(tls_identity)}
 
 
-class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
-    """Connects as all else here does, which kazoo would not: it takes files as they are, an
-    authority only if nobody has signed it, and whomever this machine trusts beside it."""
+class _TlsHandler(SequentialThreadingHandler):  # type: ignore[misc]
+    """Makes kazoo use the same TLS context as the other clients in this package.
+
+    kazoo's own context does not normalize the files, accepts only a self-signed CA, and also trusts
+    the system's CAs.
+    """
 
     def __init__(self, tls_identity: IdentityProvider) -> None:
         super().__init__()
@@ -67,7 +70,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
     def create_connection(
         self, address: tuple[str, int], hostname: str, timeout: float, **_: Any
     ) -> ssl.SSLSocket:
-        """Raises OSError."""
+        """Open a TLS connection to a ZooKeeper server.  Raises OSError."""
         context = self._tls_identity().context
         connection = socket.create_connection(address, timeout)
         try:
@@ -78,9 +81,12 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
             raise
 
     def select(self, *args: Any, **kwargs: Any) -> Any:
-        """Several answers may come in one piece.  kazoo would take the first one, and wait for the
-        socket, on which there is nothing more."""
-        readable = [one for one in args[0] if isinstance(one, ssl.SSLSocket) and one.pending()]
+        """Wait like select, but treat a TLS socket with buffered data as readable.
+
+        One TLS record may hold several responses.  kazoo would read the first, and then block on
+        the empty socket.
+        """
+        readable = [sock for sock in args[0] if isinstance(sock, ssl.SSLSocket) and sock.pending()]
         return (readable, [], []) if readable else super().select(*args, **kwargs)
 
 
@@ -88,38 +94,41 @@ logger = get_logger(__name__)
 
 
 _DEFAULT_PORT = 2181
-_RECONNECT = {"max_tries": -1, "delay": 0.05, "backoff": 2, "max_delay": 1.0}
-"""In seconds: a standby should notice within a second that ZooKeeper is back."""
-_HANDSHAKES = 3
-"""At least so many attempts to connect fit into a session.  kazoo waits for an answer to one for
-the session's time-out, divided by the servers it was given; of one server, a single answer that is
-lost while it starts would cost the session."""
+_RECONNECT_POLICY = {"max_tries": -1, "delay": 0.05, "backoff": 2, "max_delay": 1.0}
+"""The backoff in seconds.  A standby should notice within a second that ZooKeeper is back."""
+_MIN_CONNECT_ATTEMPTS = 3
+"""The number of connection attempts that must fit into one session timeout.
+
+kazoo divides that timeout by the number of hosts, so short host lists are repeated.  With a single
+host, one lost handshake while the server starts would expire the session.
+"""
 _CLOSE_SECONDS = 2.0
 
 
 class NotConnected(EtcdMesosError):
-    """There is no connection to ZooKeeper: nothing was asked."""
+    """There is no connection to ZooKeeper, so the request was not sent."""
 
 
 class AnswerLost(EtcdMesosError):
-    """The connection, the session or our patience ended before the answer came: nobody can tell
-    whether a change was made."""
+    """The request timed out, or its connection or session ended.  It may have taken effect."""
 
 
-_NOBODY_IN_PARTICULAR = -124
-"""ZooKeeper's code for who gives no user where it wants one, of any scheme; kazoo knows it since
-2.11."""
+_AUTH_REQUIRED_CODE = -124
+"""ZooKeeper's error for an anonymous client where authentication is required (kazoo 2.11+)."""
 
 
 def forbidden(error: Exception) -> bool:
-    """Whether ZooKeeper's access control is why it answered `error`."""
-    return getattr(error, "code", None) in (NoAuthError.code, _NOBODY_IN_PARTICULAR)
+    """Return whether `error` comes from ZooKeeper's access control."""
+    return getattr(error, "code", None) in (NoAuthError.code, _AUTH_REQUIRED_CODE)
 
 
-def words(error: Exception, as_whom: str = "see -zk-authentication-file") -> str:
-    """kazoo's exceptions have no text of their own.  `as_whom` says how to ask as another user."""
+def words(error: Exception, login_hint: str = "see -zk-authentication-file") -> str:
+    """Return a message for `error`, because kazoo's exceptions have none.
+
+    `login_hint` tells the operator how to connect as another user.
+    """
     if forbidden(error):
-        return f"ZooKeeper's access control denied the request for this user: {as_whom}"
+        return f"ZooKeeper's access control denied the request for this user: {login_hint}"
     if isinstance(error, KazooException):
         return f"ZooKeeper answered {type(error).__name__}"
     return str(error)
@@ -127,45 +136,45 @@ def words(error: Exception, as_whom: str = "see -zk-authentication-file") -> str
 
 @frozen
 class ZooKeeperUrl:
-    """`zk://[user:password@]host[:port],host[:port]/path`, as Mesos writes it.
+    """A URL in Mesos' format: `zk://[user:password@]host[:port],host[:port]/path`.
 
-    As text the password is masked.
+    Its string form masks the password.
     """
 
     hosts: tuple[str, ...]
-    """`host:port`, at least one."""
+    """The servers, each as `host:port`.  There is at least one."""
     path: str
-    """Absolute, without a slash at its end, and not the root."""
+    """An absolute path other than the root, without a trailing slash."""
     user: str = ""
     password: str = field(default="", repr=False)
 
     @classmethod
     def parse(cls, text: str) -> ZooKeeperUrl:
-        """Raises BadUsage; its text holds nothing of what may be a password."""
-        # A password may hold what ends a URL's parts, so only what follows the last @ is quoted.
-        shown = repr("zk://***@" + text.rpartition("@")[2] if "@" in text else text)
+        """Parse a zk:// URL.  Raises BadUsage, with any possible password masked."""
+        # A password may contain URL delimiters, so show only the text after the last @.
+        redacted = repr("zk://***@" + text.rpartition("@")[2] if "@" in text else text)
         form = "zk://[user:password@]host:port,host:port/path"
         if not text.startswith("zk://"):
-            raise BadUsage(f"not a ZooKeeper URL ({form}): {shown}")
+            raise BadUsage(f"not a ZooKeeper URL ({form}): {redacted}")
         authority, slash, rest = text.removeprefix("zk://").partition("/")
         if re.search(r",[^,/]*:\d+(/|$)", rest):
-            raise BadUsage(f"specify the path once, after the last server ({form}): {shown}")
+            raise BadUsage(f"specify the path once, after the last server ({form}): {redacted}")
         credentials, _, servers = authority.rpartition("@")
         user, colon, password = credentials.partition(":")
         if "@" in authority and not (user and colon and password):
-            raise BadUsage(f"credentials must be user:password ({form}): {shown}")
+            raise BadUsage(f"credentials must be user:password ({form}): {redacted}")
         if not slash or not rest.strip("/"):
-            raise BadUsage(f"a path other than / is required ({form}): {shown}")
-        hosts = tuple(_host(one.strip(), shown) for one in servers.split(","))
+            raise BadUsage(f"a path other than / is required ({form}): {redacted}")
+        hosts = tuple(_parse_server(server.strip(), redacted) for server in servers.split(","))
         path = re.sub("/+", "/", f"/{rest}").removesuffix("/")
-        return cls(hosts, znode_path(path, shown), user, password)
+        return cls(hosts, znode_path(path, redacted), user, password)
 
     def with_credentials(self, user: str, password: str) -> ZooKeeperUrl:
-        """The same place for somebody else."""
+        """Return this URL with another user and password."""
         return ZooKeeperUrl(self.hosts, self.path, user, password)
 
     def same_session(self, other: ZooKeeperUrl) -> bool:
-        """Whether one session serves for both."""
+        """Return whether both URLs have the same servers and login, so they can share a session."""
         return (set(self.hosts), self.user, self.password) == (
             set(other.hosts),
             other.user,
@@ -177,85 +186,91 @@ class ZooKeeperUrl:
         return f"zk://{login}{','.join(self.hosts)}{self.path}"
 
 
-def _host(text: str, shown: str) -> str:
+def _parse_server(text: str, redacted_url: str) -> str:
     match = re.fullmatch(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(?::(\d{1,5}))?", text)
     if match is None or not 0 < int(match[2] or _DEFAULT_PORT) <= 65535:
-        raise BadUsage(f"each server must be host or host:port: {shown}")
+        raise BadUsage(f"each server must be host or host:port: {redacted_url}")
     return f"{match[1].lower()}:{match[2] or _DEFAULT_PORT}"
 
 
-def znode_path(path: str, shown: str) -> str:
-    """`path`, if ZooKeeper can have such a znode.  Raises BadUsage, quoting `shown`."""
+def znode_path(path: str, display_text: str) -> str:
+    """Return `path` if it is a valid znode path.  Otherwise raise BadUsage with `display_text`."""
     segments = path.split("/")[1:]
     if any(part in ("", ".", "..") for part in segments) or not path.isprintable():
-        raise BadUsage(f"not a valid path for ZooKeeper: {shown}")
+        raise BadUsage(f"not a valid path for ZooKeeper: {display_text}")
     return path
 
 
 class ZooKeeperSession:
-    """A session that is kept up for as long as this lives, and a new one when it expired.
+    """A ZooKeeper session that is replaced when it expires.  Thread-safe.
 
-    Connects in the background, from the start and for ever.  Safe to use from any thread.
+    It connects and reconnects in the background until it is closed.
     """
 
     def __init__(
         self, url: ZooKeeperUrl, *, timeout_seconds: float = 10.0, tls: ZooKeeperTls | None = None
     ) -> None:
-        """`timeout_seconds`: after which time without a word from us ZooKeeper is to end the
-        session; servers grant 2 to 20 of their ticks (with their defaults 4 to 40 s)."""
-        self._asked_seconds = self._granted_seconds = timeout_seconds
+        """Start connecting, and request a session timeout of `timeout_seconds`.
+
+        Servers grant between 2 and 20 ticks, by default 4 to 40 s.
+        """
+        self._requested_seconds = self._granted_seconds = timeout_seconds
         self.servers = ",".join(url.hosts)
-        # As Mesos does with its own nodes: who authenticated writes, everybody may read.
+        # Use the same ACL as Mesos: the authenticated creator may write, and anyone may read.
         self.acl = READ_ACL_UNSAFE + CREATOR_ALL_ACL if url.user else OPEN_ACL_UNSAFE
         self._lock = threading.Lock()
         self._closed = False
         self._client = KazooClient(
-            hosts=",".join(url.hosts * math.ceil(_HANDSHAKES / len(url.hosts))),
+            hosts=",".join(url.hosts * math.ceil(_MIN_CONNECT_ATTEMPTS / len(url.hosts))),
             timeout=timeout_seconds,
-            connection_retry=_RECONNECT,
+            connection_retry=_RECONNECT_POLICY,
             auth_data=[("digest", f"{url.user}:{url.password}")] if url.user else None,
             default_acl=self.acl,
             logger=_kazoo_logger,
             **(tls.options() if tls is not None else {}),
         )
-        overhear_grants(self._client, self._note_granted)
+        overhear_grants(self._client, self._set_granted_timeout)
         find_by_known_addresses(self._client)
         forget_what_was_seen(self._client)
         self._connected: threading.Event = self._client.start_async()
 
     @property
     def timeout_seconds(self) -> float:
-        """For how long nobody else gets what is ours: as asked for, or less if less was granted."""
-        return min(self._asked_seconds, self._granted_seconds)
+        """Return the session timeout: the shorter of the requested and the granted one."""
+        return min(self._requested_seconds, self._granted_seconds)
 
-    def _note_granted(self, seconds: float) -> None:
+    def _set_granted_timeout(self, seconds: float) -> None:
         if seconds != self._granted_seconds:
             logger.warning(
                 "ZooKeeper changed the session timeout: it allows 2 to 20 times its tickTime",
-                extra={"asked": self._asked_seconds, "granted": seconds},
+                extra={"asked": self._requested_seconds, "granted": seconds},
             )
         self._granted_seconds = seconds
 
     @property
     def answer_seconds(self) -> float:
-        """How long a question may take: half the session's time-out."""
+        """Return the default timeout of a request, which is half the session timeout."""
         return self.timeout_seconds / 2
 
     @property
     def connected(self) -> bool:
-        """Whether there is a connection as far as kazoo knows; a dead one is noticed within two
-        thirds of the session's time-out."""
+        """Return whether kazoo is connected.
+
+        It detects a loss within 2/3 of the session timeout.
+        """
         return self._connected.is_set()
 
     @property
     def session_id(self) -> int | None:
-        """The present session, None while there is no connection."""
+        """Return the current session's id, or None while disconnected."""
         client_id = self._client.client_id
         return None if client_id is None else client_id[0]
 
     def listen(self, listener: Callable[[str], None]) -> None:
-        """Call `listener` with kazoo's CONNECTED, SUSPENDED or LOST at every change, on kazoo's
-        thread: it must not block."""
+        """Call `listener` with CONNECTED, SUSPENDED or LOST at each change of the connection.
+
+        It runs on kazoo's thread, and must not block.
+        """
         self._client.add_listener(listener)
 
     def ask(
@@ -265,11 +280,11 @@ class ZooKeeperSession:
         seconds: float | None = None,
         wait_seconds: float = 0.0,
     ) -> Any:
-        """The answer to `request`, which calls one of kazoo's `…_async` methods.
+        """Run `request`, which calls one of kazoo's `…_async` methods, and return its result.
 
-        Waits up to `wait_seconds` for a connection and up to `seconds` (by default
-        `answer_seconds`) for the answer.  Raises NotConnected, AnswerLost, and kazoo's exceptions
-        for what ZooKeeper answers: NoNodeError, BadVersionError and the like.
+        Waits up to `wait_seconds` for a connection, and up to `seconds` (by default
+        `request_timeout`) for the response.  Raises NotConnected, AnswerLost, or kazoo's exception
+        for an error response, such as NoNodeError.
         """
         self._wait_connected(wait_seconds)
         limit = self.answer_seconds if seconds is None else seconds
@@ -290,11 +305,11 @@ class ZooKeeperSession:
             raise AnswerLost(f"ZooKeeper's answer cannot be read: {error!r}") from error
 
     def catch_up(self, *, wait_seconds: float = 0.0) -> None:
-        """Whatever is read after this is not older than this call; raises as `ask` does.
+        """Make sure that later reads see every write that completed before this call.
 
-        ZooKeeper's own sync does not promise that: the leader answers it at once, and may still
-        be applying what clients of its followers know already.  So this is a write that changes
-        nothing.
+        This commits a transaction that changes nothing.  ZooKeeper's sync is not enough: the leader
+        answers it at once, and may not yet have applied writes that its followers' clients have
+        seen.  Raises as `ask` does.
         """
 
         def request(client: KazooClient) -> Any:
@@ -305,11 +320,11 @@ class ZooKeeperSession:
         self.ask(request, wait_seconds=wait_seconds)
 
     def make_path(self, path: str) -> None:
-        """Make the znode `path` and its parents where they are missing.  Raises as `ask` does."""
+        """Create the znode `path` and any missing parents.  Raises as `ask` does."""
         parts = path.split("/")[1:]
         for count in range(1, len(parts) + 1):
             prefix = "/" + "/".join(parts[:count])
-            # A create where somebody else may write would be refused even if it is there.
+            # Check first.  Without permission, creating an existing znode fails with NoAuth.
             if self.ask(partial(KazooClient.exists_async, path=prefix)) is not None:
                 continue
             try:
@@ -318,12 +333,12 @@ class ZooKeeperSession:
                 continue
 
     def close(self) -> None:
-        """End the session, and with it its ephemeral znodes.  Takes 2 s at the very most."""
+        """End the session, which deletes its ephemeral znodes.  Takes at most 2 s."""
         with self._lock:
             if self._closed:
                 return
             self._closed = True
-        # kazoo waits for the server, which may be frozen; its threads end with the process.
+        # Stop on a daemon thread, because kazoo waits for the server, which may be frozen.
         stopping = threading.Thread(target=self._stop, name="zookeeper-stop", daemon=True)
         stopping.start()
         stopping.join(_CLOSE_SECONDS)
@@ -340,76 +355,78 @@ class ZooKeeperSession:
             raise NotConnected("the ZooKeeper session is closed")
         if self._connected.wait(seconds):
             return
-        self._start_again_if_ended()
+        self._restart_dead_client()
         raise NotConnected(f"no connection to ZooKeeper at {self.servers}")
 
-    def _start_again_if_ended(self) -> None:
-        """kazoo's thread ends at answers that make no sense to it; a daemon has to go on."""
+    def _restart_dead_client(self) -> None:
+        """Restart kazoo's connection thread if it has died, as it does on a malformed response."""
         with self._lock:
-            # Its flag that says so is still set when another thread has just begun.
+            # Test the thread itself.  kazoo's stopped flag is still set just after a restart.
             thread = self._client._connection._connection_routine
             if not self._closed and (thread is None or not thread.is_alive()):
                 logger.warning("the ZooKeeper client stopped and is being restarted")
                 self._client.start_async()
 
 
-def overhear_grants(client: KazooClient, note: Callable[[float], None]) -> None:
-    """Call `note` with the seconds granted at each connection, before kazoo calls it connected.
+def overhear_grants(client: KazooClient, on_granted: Callable[[float], None]) -> None:
+    """Patch kazoo to pass the granted session timeout, in seconds, to `on_granted`.
 
-    Servers grant 2 to 20 of their ticks, whatever is asked for; kazoo keeps the answer to itself.
+    This happens on each connection, before kazoo reports it.  A server limits the timeout to
+    between 2 and 20 ticks, and kazoo does not expose the result.
     """
     connection = client._connection
     invoke = connection._invoke
 
-    def overheard(timeout: float, request: Any, *rest: Any, **named: Any) -> Any:
-        answer = invoke(timeout, request, *rest, **named)
+    def invoke_and_report(timeout: float, request: Any, *args: Any, **kwargs: Any) -> Any:
+        response = invoke(timeout, request, *args, **kwargs)
         if isinstance(request, Connect):
-            granted_ms = answer[0].time_out
+            granted_ms = response[0].time_out
             if granted_ms > 0:  # otherwise the session was refused
-                note(granted_ms / 1000)
-        return answer
+                on_granted(granted_ms / 1000)
+        return response
 
-    connection._invoke = overheard
+    connection._invoke = invoke_and_report
 
 
 def find_by_known_addresses(client: KazooClient) -> None:
-    """Have a client go on to the next server also while name servers are slow or silent.
+    """Patch kazoo to use cached addresses, so that it can fail over while DNS is slow or down.
 
-    kazoo looks all of them up before it tries the first one, and the session would end meanwhile.
+    kazoo resolves all servers before it tries the first, and the session could expire meanwhile.
     """
 
-    def found() -> list[tuple[str, str, int]]:
-        """Name, address and port of all servers."""
-        places = []
+    def resolve_servers() -> list[tuple[str, str, int]]:
+        """Return (hostname, IP address, port) for each address of each server."""
+        servers = []
         for host, port in client.hosts:
             try:
-                known = host_names.addresses(host, port)
+                addresses = host_names.addresses(host, port)
             except OSError as error:
                 _kazoo_logger.warning("Cannot resolve %s: %s", host, error)
                 continue
-            places += [(host, address[0], port) for *_, address in known]
+            servers += [(host, address[0], port) for *_, address in addresses]
         if client.randomize_hosts:
-            random.shuffle(places)
-        return places
+            random.shuffle(servers)
+        return servers
 
-    client._connection._expand_client_hosts = found
+    client._connection._expand_client_hosts = resolve_servers
 
 
 def forget_what_was_seen(client: KazooClient) -> None:
-    """Have `client` begin anew once servers have refused it for as long as a session lasts.
+    """Patch kazoo to forget its last zxid after its handshakes have failed for a session timeout.
 
-    They take nobody who has seen later changes than they have, which is for ever where their data
-    was wiped or restored from a backup.
+    A server rejects a client that has seen a newer zxid than its own.  That would never end after
+    ZooKeeper's data was wiped or restored from a backup.
     """
     connection = client._connection
-    invoke, refused_since = connection._invoke, None
+    invoke = connection._invoke
+    refused_since = None
 
-    def watched(timeout: float, request: Any, *rest: Any, **named: Any) -> Any:
+    def invoke_and_track_refusals(timeout: float, request: Any, *args: Any, **kwargs: Any) -> Any:
         nonlocal refused_since
         if not isinstance(request, Connect):
-            return invoke(timeout, request, *rest, **named)
+            return invoke(timeout, request, *args, **kwargs)
         try:
-            answer = invoke(timeout, request, *rest, **named)
+            response = invoke(timeout, request, *args, **kwargs)
         except Exception:
             now = time.monotonic()
             refused_since = now if refused_since is None else refused_since
@@ -417,43 +434,44 @@ def forget_what_was_seen(client: KazooClient) -> None:
                 client.last_zxid = 0
             raise
         refused_since = None
-        return answer
+        return response
 
-    connection._invoke = watched
+    connection._invoke = invoke_and_track_refusals
 
 
 # kazoo's log
 
 SAID_AGAIN = 600.0
-"""Seconds after which the same is said again."""
+"""How long a repeated log message is suppressed."""
 REMEMBERED = 100
-"""Texts."""
+"""The filter resets when it has seen this many distinct messages."""
 
 
 class Unrepeated(logging.Filter):
-    """Lets each text of a logger through every ten minutes; a text that holds `anew` begins all
-    anew.
+    """Logs each distinct message once per ten minutes.  One that contains `reset_on` resets this.
 
-    What is down for hours is tried again every second, and would fill a log that is rotated.
+    During an outage, kazoo reconnects every second, and would push everything else out of a rotated
+    log.
     """
 
     def __init__(self, anew: str) -> None:
         super().__init__()
-        self._anew = anew
-        self._said: dict[str, float] = {}
+        self._reset_on = anew
+        self._logged_at: dict[str, float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        text, now = record.getMessage(), time.monotonic()
-        if self._anew in text or len(self._said) >= REMEMBERED:
-            self._said.clear()
-        elif now - self._said.get(text, now - SAID_AGAIN) < SAID_AGAIN:
+        text = record.getMessage()
+        now = time.monotonic()
+        if self._reset_on in text or len(self._logged_at) >= REMEMBERED:
+            self._logged_at.clear()
+        elif now - self._logged_at.get(text, now - SAID_AGAIN) < SAID_AGAIN:
             return False
-        self._said[text] = now
+        self._logged_at[text] = now
         return True
 
 
-# At DEBUG kazoo logs whole requests, the one that authenticates among them.
+# At DEBUG, kazoo logs whole requests, including the one with the password.
 _kazoo_logger = logging.getLogger("etcdmesos.adapters.zookeeper.client.kazoo")  # noqa: TID251
 _kazoo_logger.setLevel(logging.INFO)
-# Two lines for each attempt to connect, and there is one every second.
+# kazoo logs two lines for each connection attempt.
 _kazoo_logger.addFilter(Unrepeated(anew="established"))

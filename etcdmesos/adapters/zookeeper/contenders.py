@@ -16,25 +16,30 @@ from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event, SchedulersSeen
 from etcdmesos.statemachine.ports import Post
 
-_REFRESH_SECONDS, _RETRY_SECONDS, _CLOSE_SECONDS = 60.0, 0.5, 1.0
+_REFRESH_SECONDS = 60.0
+_RETRY_SECONDS = 0.5
+_CLOSE_SECONDS = 1.0
 
 
 class ContenderWatch:
-    """Posts SchedulersSeen at each change, from now until `close`."""
+    """Posts SchedulersSeen whenever the schedulers in the election change."""
 
     def __init__(self, session: ZooKeeperSession, path: str, post: Post[Event]) -> None:
-        """`path` is `/path/<framework name>`."""
-        self._session, self._path, self._post = session, f"{path}/{FOLDER}", post
+        """Start watching the election under `path`, which is `/path/<framework name>`."""
+        self._session = session
+        self._path = f"{path}/{FOLDER}"
+        self._post = post
         self._posted: tuple[Contender, ...] = ()
-        self._lookout = Lookout("zookeeper-contenders", session, self._look)
-        self._lookout.start()
+        self._watcher = Lookout("zookeeper-contenders", session, self._refresh)
+        self._watcher.start()
 
     def close(self) -> None:
-        self._lookout.close(_CLOSE_SECONDS)
+        self._watcher.close(_CLOSE_SECONDS)
 
-    def _look(self) -> float:
+    def _refresh(self) -> float:
+        """Post the contenders if they have changed.  Return the seconds until the next refresh."""
         try:
-            contenders = tuple(self._read())
+            contenders = tuple(self._read_contenders())
         except (AnswerLost, NotConnected, KazooException):
             contenders = ()  # the election reports the cause
         if contenders != self._posted:
@@ -42,8 +47,8 @@ class ContenderWatch:
             self._post(SchedulersSeen(schedulers=contenders))
         return _REFRESH_SECONDS if contenders else _RETRY_SECONDS
 
-    def _read(self) -> Iterator[Contender]:
-        listing = methodcaller("get_children_async", self._path, watch=self._lookout.wake)
+    def _read_contenders(self) -> Iterator[Contender]:
+        listing = methodcaller("get_children_async", self._path, watch=self._watcher.wake)
         for name in election_queue(self._session.ask(listing)):
             with suppress(NoNodeError):
                 data, _ = self._session.ask(methodcaller("get_async", f"{self._path}/{name}"))

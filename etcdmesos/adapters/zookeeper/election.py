@@ -1,10 +1,10 @@
 """Takes part in the schedulers' election with kazoo; the rules are in `cluster/election.py`.
 
-    /path/<framework name>/election/<contender>-<sequence>     ephemeral; its data says who it is
+    /path/<framework name>/election/<contender>-<sequence>     ephemeral; describes the scheduler
 
-kazoo's recipe (Election, on its Lock) is not used: it calls a function and says nothing of a
-session that is suspended or lost meanwhile, and a contender whose removal failed stays in the queue
-before everybody, itself included (kazoo issue 732).
+kazoo's Election recipe does not report a session that is suspended or lost while it leads.  Also,
+if it fails to delete a contender's znode, that znode blocks all contenders, including its owner
+(kazoo issue 732).  So this module does not use the recipe.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _CLOSE_SECONDS = 2.0
 
 
 class Election:
-    """Takes part from `start` to `close`."""
+    """Takes part in the election of the active scheduler, from `start` until `close`."""
 
     def __init__(
         self,
@@ -42,33 +42,45 @@ class Election:
         post: Post[Event],
         clock: Clock = time.monotonic,
     ) -> None:
-        """`path` is `/path/<framework name>`; it is made if missing."""
+        """Prepare an election under `/path/<framework name>`, which is created if needed."""
         self._session = session
         self._path = f"{path}/{FOLDER}"
         self._contender = contender
-        # Found again by this name, should the answer to its creation be lost.
-        self._name = f"{uuid.uuid4().hex}-"
+        # The unique prefix identifies this scheduler's znode if the response to its creation is
+        # lost.
+        self._znode_prefix = f"{uuid.uuid4().hex}-"
         self._rules = rules.Election(
-            self._name, lambda: session.timeout_seconds, lambda: session.session_id, clock, post
+            self._znode_prefix,
+            lambda: session.timeout_seconds,
+            lambda: session.session_id,
+            clock,
+            post,
         )
-        self._lookout = Lookout("zookeeper-election", session, self._look)
+        self._watcher = Lookout("zookeeper-election", session, self._poll)
 
     def start(self) -> None:
-        """Stand for election."""
-        self._lookout.start()
+        """Join the election in the background."""
+        self._watcher.start()
 
     def close(self) -> None:
-        """Post no more.  The session's end takes us out of the queue.  2 s at the very most."""
-        self._lookout.close(_CLOSE_SECONDS)
+        """Stop posting events, within 2 s.
+
+        The scheduler leaves the queue when its session ends.
+        """
+        self._watcher.close(_CLOSE_SECONDS)
 
     def dissolve(self) -> None:
-        """After `close`, when the cluster has ended: remove our place, the election's znode and the
-        one above it, as far as nobody else uses them."""
+        """Delete this scheduler's znode, then its parent and grandparent if they are empty.
+
+        Call this after `close`, when the cluster has ended.
+        """
         folder = self._path.rpartition("/")[0]
         try:
-            places = self._list(self._session.answer_seconds)
-            own = [f"{self._path}/{name}" for name in places if name.startswith(self._name)]
-            for znode in (*own, self._path, folder):
+            names = self._list_contenders(self._session.answer_seconds)
+            own_znodes = [
+                f"{self._path}/{name}" for name in names if name.startswith(self._znode_prefix)
+            ]
+            for znode in (*own_znodes, self._path, folder):
                 self._session.ask(methodcaller("delete_async", znode))
         except NotEmptyError:
             logger.debug("another scheduler or an archived record still exists")
@@ -77,45 +89,50 @@ class Election:
                 "znodes could not be deleted", extra={"path": folder, "reason": repr(error)}
             )
 
-    def _look(self) -> float:
-        before, look = self._rules.last_error, self._rules.poll()
+    def _poll(self) -> float:
+        """Run one round of the election rules, and return the seconds until the next round.
+
+        The rules are a generator that yields ZooKeeper requests, and receives their results.
+        """
+        previous_error = self._rules.last_error
+        requests = self._rules.poll()
         try:
-            question = next(look)
+            request = next(requests)
             while True:
                 try:
-                    answer = self._ask(question)
+                    response = self._execute(request)
                 except (AnswerLost, NotConnected) as error:
-                    question = look.throw(error)
+                    request = requests.throw(error)
                 except KazooException as error:
-                    question = look.throw(rules.RequestRejected(words(error)))
+                    request = requests.throw(rules.RequestRejected(words(error)))
                 else:
-                    question = look.send(answer)
+                    request = requests.send(response)
         except StopIteration as end:
             pause: float = end.value
-        if self._rules.last_error not in ("", before):
+        if self._rules.last_error not in ("", previous_error):
             logger.warning(
                 "cannot take part in the election", extra={"reason": self._rules.last_error}
             )
         return pause
 
-    def _ask(self, question: rules.ElectionRequest) -> Any:
-        match question:
+    def _execute(self, request: rules.ElectionRequest) -> Any:
+        match request:
             case rules.ListContenders(seconds=seconds):
-                return self._list(seconds)
+                return self._list_contenders(seconds)
             case rules.ReadSession(name=name, seconds=seconds):
                 stat = self._session.ask(
                     lambda client: client.exists_async(f"{self._path}/{name}"), seconds=seconds
                 )
                 return None if stat is None else stat.ephemeralOwner
             case rules.ReadSchedulerName(name=name, seconds=seconds):
-                return self._read_holder(name, seconds)
+                return self._read_scheduler_name(name, seconds)
             case rules.JoinQueue():
-                return self._stand()
+                return self._join_queue()
 
-    def _list(self, seconds: float) -> list[str]:
+    def _list_contenders(self, seconds: float) -> list[str]:
         try:
             names: list[str] = self._session.ask(
-                lambda client: client.get_children_async(self._path, watch=self._lookout.wake),
+                lambda client: client.get_children_async(self._path, watch=self._watcher.wake),
                 seconds=seconds,
             )
         except NoNodeError:
@@ -123,7 +140,7 @@ class Election:
             return []
         return names
 
-    def _read_holder(self, name: str, seconds: float) -> str | None:
+    def _read_scheduler_name(self, name: str, seconds: float) -> str | None:
         try:
             data, _ = self._session.ask(
                 lambda client: client.get_async(f"{self._path}/{name}"), seconds=seconds
@@ -132,11 +149,12 @@ class Election:
             return None
         return str(Contender.from_bytes(data) or "an unknown scheduler")
 
-    def _stand(self) -> None:
-        place, data = f"{self._path}/{self._name}", self._contender.to_bytes()
+    def _join_queue(self) -> None:
+        prefix = f"{self._path}/{self._znode_prefix}"
+        data = self._contender.to_bytes()
         try:
             self._session.ask(
-                lambda client: client.create_async(place, data, ephemeral=True, sequence=True)
+                lambda client: client.create_async(prefix, data, ephemeral=True, sequence=True)
             )
         except (NoNodeError, NodeExistsError):
             logger.debug("the election's znode was removed just now")

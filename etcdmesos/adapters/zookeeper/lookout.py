@@ -18,40 +18,40 @@ _PAUSE_AFTER_ERROR = 1.0
 
 
 class Lookout:
-    """Calls `look` on a thread called `name`, which begins at `start`.
+    """Calls `refresh` on its own thread, periodically and whenever it is woken.
 
-    `look` returns after how many seconds at the latest it wants to be called again.  An exception
-    from it is logged and costs a second.
+    `refresh` returns the maximum seconds until its next call.  If it raises, the error is logged,
+    and it is called again after a second.
     """
 
-    def __init__(self, name: str, session: ZooKeeperSession, look: Callable[[], float]) -> None:
-        self._look = look
-        self._awake = threading.Event()
+    def __init__(self, name: str, session: ZooKeeperSession, refresh: Callable[[], float]) -> None:
+        self._refresh = refresh
+        self._wakeup = threading.Event()
         self._closed = False
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         session.listen(self.wake)
 
     def start(self) -> None:
-        """Look for the first time, and from then on."""
+        """Start the thread, which refreshes at once."""
         self._thread.start()
 
     def wake(self, *_: object) -> None:
-        """Have `look` called soon.  Serves kazoo as watch and as listener."""
-        self._awake.set()
+        """Request a refresh.  This method also serves as a kazoo watch and state listener."""
+        self._wakeup.set()
 
     def close(self, seconds: float) -> None:
-        """Look no more; waits up to `seconds` for a look under way."""
+        """Stop the thread, and wait up to `seconds` for a refresh in progress."""
         self._closed = True
-        self._awake.set()
+        self._wakeup.set()
         if self._thread.is_alive():
             self._thread.join(seconds)
 
     def _run(self) -> None:
         while not self._closed:
-            self._awake.clear()
+            self._wakeup.clear()
             try:
-                pause = self._look()
+                pause = self._refresh()
             except Exception:
                 logger.exception("reading from ZooKeeper failed with an internal error")
                 pause = _PAUSE_AFTER_ERROR
-            self._awake.wait(pause)
+            self._wakeup.wait(pause)

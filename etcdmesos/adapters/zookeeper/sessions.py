@@ -6,7 +6,7 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, 
 
 
 class ZooKeeperSessions:
-    """Opens a session when it is first asked for, and closes all at the end."""
+    """A pool that opens each session on first use."""
 
     def __init__(self, timeout_seconds: float, tls: ZooKeeperTls | None = None) -> None:
         self._timeout_seconds = timeout_seconds
@@ -14,7 +14,7 @@ class ZooKeeperSessions:
         self._open: list[tuple[ZooKeeperUrl, ZooKeeperSession]] = []
 
     def of(self, url: ZooKeeperUrl) -> ZooKeeperSession:
-        """The session that serves `url`."""
+        """Return the session for the servers and user of `url`, and open it if necessary."""
         for other, session in self._open:
             if url.same_session(other):
                 return session
