@@ -1,7 +1,7 @@
-"""The cluster's certificate authority: its key and its certificate, and signing with them.
+"""Creates and loads the cluster's certificate authority (CA), and signs certificates with it.
 
-`cryptography` does the work; it is compiled and takes a while to import, so who needs this imports
-it late.  What a certificate may say is decided elsewhere.
+This needs `cryptography`, a compiled library that is slow to import, so import this module late.
+`etcdmesos.certificates.contents` decides what a certificate contains.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ _NOT_YET_VALID = 9
 
 
 class BadPublicKey(BadUsage):
-    """What was sent to be signed is no public key that etcd could use."""
+    """The key to be signed is not a public key that etcd can use."""
 
 
 class NotAccepted(EtcdMesosError):
-    """Whoever trusts the authority would refuse such a certificate of it all the same."""
+    """A peer that trusts the CA would still reject this certificate."""
 
 
 @frozen(kw_only=True)
@@ -70,16 +70,15 @@ class Issued:
 
 
 def new_authority(since: float, until: float) -> Issued:
-    """An authority of its own, good between these moments (Unix times)."""
+    """Create a self-signed CA that is valid between the Unix times `since` and `until`."""
     key = ec.generate_private_key(ec.SECP256R1())
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    # Two authorities of one cluster must not have one name: the old one goes on while members
-    # change over to the new one.
-    name = _name(user=f"etcd-mesos authority {identifier.digest.hex()[:8]}")
+    # The name must be unique, because members trust both the old and the new CA during a rotation.
+    name = _x509_name(user=f"etcd-mesos authority {identifier.digest.hex()[:8]}")
     certificate = (
         _builder(key.public_key(), name, name, since, until)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(signs_certificates=True), critical=True)
+        .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
@@ -87,27 +86,30 @@ def new_authority(since: float, until: float) -> Issued:
 
 
 def self_signed() -> Identity:
-    """A server's identity for clients that are given its very certificate.  It is valid whatever
-    their clocks say, and its key lasts only as long as this process."""
-    key, name = new_key(), _name(user="etcd-mesos-scheduler")
+    """Create a server identity for clients that pin its certificate.
+
+    It is valid whatever their clocks say, and its key lasts only as long as this process.
+    """
+    key = new_key()
+    name = _x509_name(user="etcd-mesos-scheduler")
     signed = _builder(key.public_key(), name, name, 0.0, NO_EXPIRY).sign(key, hashes.SHA256())
     return Identity(authorities=_pem(signed), certificate=_pem(signed), key=private_pem(key))
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """A key for a certificate."""
+    """Generate an ECDSA P-256 key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
 def public_pem(key: PrivateKey) -> bytes:
-    """The half that may be shown."""
+    """Return the public part of `key` as PEM."""
     return key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
 
 
 def private_pem(key: PrivateKey) -> bytes:
-    """The other half, unencrypted, as etcd wants it."""
+    """Return `key` as unencrypted PEM, as etcd needs it."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -117,13 +119,12 @@ def private_pem(key: PrivateKey) -> bytes:
 
 @frozen(kw_only=True)
 class Authority:
-    """Signs certificates."""
+    """A CA with its private key, which signs certificates."""
 
     certificates: bytes
-    """PEM; whom everybody trusts: the owner of the key, and others, such as the authority before
-    it."""
+    """All trusted CA certificates as PEM: this CA's, and others such as its predecessor's."""
     names: tuple[str, ...] = ()
-    """The same, each as the beginning of its certificate's hash; the owner of the key is first."""
+    """The fingerprints of those certificates, starting with this CA's."""
     _certificate: x509.Certificate = field(alias="certificate", repr=False)
     _chain: tuple[x509.Certificate, ...] = field(alias="chain", repr=False)
     """Its own certificate, followed by its issuers as far as the file has them."""
@@ -131,7 +132,7 @@ class Authority:
 
     @classmethod
     def read(cls, certificate_file: str, key_file: str) -> Self:
-        """Raises BadUsage, naming the file; no error shows any of the key."""
+        """Load the CA from its files.  Raises BadUsage, which names the file but never the key."""
         certificates = certificates_in(certificate_file, f"-ca-cert-file={certificate_file}")
         try:
             trusted = x509.load_pem_x509_certificates(certificates)
@@ -140,20 +141,20 @@ class Authority:
                 f"-ca-cert-file={certificate_file}: a certificate in it is damaged"
             ) from None
         try:
-            found = key_in(key_file, f"-ca-key-file={key_file}")
-            key = serialization.load_pem_private_key(found, None)
+            key_pem = key_in(key_file, f"-ca-key-file={key_file}")
+            key = serialization.load_pem_private_key(key_pem, None)
         except (ValueError, UnsupportedAlgorithm):
             raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
         if not isinstance(key, PrivateKey):
             raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
-        owned = [one for one in trusted if one.public_key() == key.public_key()]
-        if not owned:
+        matching = [ca for ca in trusted if ca.public_key() == key.public_key()]
+        if not matching:
             raise BadUsage(f"-ca-key-file={key_file}: does not match {certificate_file}")
-        # An authority that was renewed may have several for one key.
-        certificate = max(owned, key=lambda one: one.not_valid_after_utc)
-        if not _may_sign(certificate):
+        # A renewed CA may have several certificates for one key.
+        certificate = max(matching, key=lambda ca: ca.not_valid_after_utc)
+        if not _is_ca(certificate):
             raise BadUsage(f"-ca-cert-file={certificate_file}: is not a CA certificate (CA:TRUE)")
-        names = dict.fromkeys(map(_short, (certificate, *sorted(trusted, key=_short))))
+        names = dict.fromkeys(map(_fingerprint, (certificate, *sorted(trusted, key=_fingerprint))))
         return cls(
             certificates=certificates,
             names=tuple(names),
@@ -164,7 +165,7 @@ class Authority:
 
     @property
     def until(self) -> float:
-        """When its own certificate expires (Unix time); none that it signs is good for longer."""
+        """The Unix time at which the CA expires.  No certificate that it signs lasts longer."""
         return self._certificate.not_valid_after_utc.timestamp()
 
     @property
@@ -179,16 +180,18 @@ class Authority:
         except ValueError:
             return False
         issuers = x509.load_pem_x509_certificates(self.certificates)
-        return not _may_sign(certificate) and any(_issued(ca, certificate) for ca in issuers)
+        return not _is_ca(certificate) and any(_has_issued(ca, certificate) for ca in issuers)
 
     def issue(self, contents: CertificateContents) -> Issued:
-        """A new key, and a certificate for it."""
+        """Generate a key, and sign a certificate for it."""
         key = new_key()
         return Issued(certificate=self.sign(public_pem(key), contents), key=private_pem(key))
 
     def try_out(self, contents: CertificateContents) -> None:
-        """Whether a member with such a certificate would be accepted by the others, who are its
-        servers and its clients.  Raises NotAccepted, which says why not, and Unavailable."""
+        """Check that members would accept such a certificate, from a server and from a client.
+
+        Raises NotAccepted with the reason, or Unavailable if the CA is not valid yet.
+        """
         issued = self.issue(contents)
         identity = Identity(
             authorities=self.certificates,
@@ -200,15 +203,17 @@ class Authority:
             check(identity, self.certificates)
         except ssl.SSLCertVerificationError as error:
             if error.verify_code == _NOT_YET_VALID:
-                said = "the CA certificate is not valid yet: check this machine's clock"
-                raise Unavailable(said) from None
+                message = "the CA certificate is not valid yet: check this machine's clock"
+                raise Unavailable(message) from None
             raise NotAccepted(error.verify_message) from None
         except ssl.SSLError as error:
             raise NotAccepted(str(error.reason or error).lower().replace("_", " ")) from None
 
     def fitting(self, contents: CertificateContents) -> CertificateContents:
-        """`contents` without the places for which this authority may not sign: with one of them the
-        whole certificate would be refused.  Raises Unavailable."""
+        """Return `contents` without the addresses and host names that this CA may not sign for.
+
+        A single such name would invalidate the whole certificate.  Raises Unavailable.
+        """
 
         def accepted(addresses: tuple[str, ...], names: tuple[str, ...]) -> bool:
             try:
@@ -221,39 +226,41 @@ class Authority:
             return contents
         return evolve(
             contents,
-            addresses=tuple(one for one in contents.addresses if accepted((one,), ())),
-            names=tuple(one for one in contents.names if accepted((), (one,))),
+            addresses=tuple(address for address in contents.addresses if accepted((address,), ())),
+            names=tuple(name for name in contents.names if accepted((), (name,))),
         )
 
     def sign(self, public_key: bytes, contents: CertificateContents) -> bytes:
-        """A certificate (PEM) for the owner of `public_key` (PEM), followed by those between this
-        authority and the top, if there are any.  Raises BadPublicKey."""
-        key = _public_key(public_key)
+        """Sign a certificate for `public_key` (PEM).  Raises BadPublicKey.
+
+        Returns the certificate as PEM, followed by the intermediate CA certificates, if any.
+        """
+        key = _parse_public_key(public_key)
         since = max(contents.since, self._certificate.not_valid_before_utc.timestamp())
-        until = max(since, min(contents.until, self.until))  # when the authority has expired
-        subject = _name(owner=contents.owner, user=contents.user)
+        until = max(since, min(contents.until, self.until))  # max(): the CA may have expired
+        subject = _x509_name(owner=contents.owner, user=contents.user)
         names: list[x509.GeneralName] = [
-            x509.IPAddress(ipaddress.ip_address(one)) for one in contents.addresses
+            x509.IPAddress(ipaddress.ip_address(address)) for address in contents.addresses
         ]
         names += map(x509.DNSName, contents.names)
         issuer = self._certificate.subject
         builder = (
             _builder(key, subject, issuer, since, until)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_usage(signs_certificates=False), critical=True)
-            .add_extension(_purposes(serves=bool(names)), critical=False)
+            .add_extension(_key_usage(signs_certificates=False), critical=True)
+            .add_extension(_extended_key_usage(serves=bool(names)), critical=False)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
-            .add_extension(self._identifier(), critical=False)
+            .add_extension(self._authority_key_identifier(), critical=False)
         )
         if names:
-            # Without a subject the names are all there is, and X.509 wants that marked.
+            # X.509 requires this extension to be critical if the subject is empty.
             alternative = x509.SubjectAlternativeName(names)
             builder = builder.add_extension(alternative, critical=not subject.rdns)
         signed = builder.sign(self._key, hashes.SHA256())
         intermediates = (link for link in self._chain if link.issuer != link.subject)
         return b"".join(map(_pem, (signed, *intermediates)))
 
-    def _identifier(self) -> x509.AuthorityKeyIdentifier:
+    def _authority_key_identifier(self) -> x509.AuthorityKeyIdentifier:
         try:
             own = self._certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
         except x509.ExtensionNotFound:
@@ -261,7 +268,7 @@ class Authority:
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own.value)
 
 
-def _short(certificate: x509.Certificate) -> str:
+def _fingerprint(certificate: x509.Certificate) -> str:
     return fingerprint(_pem(certificate))
 
 
@@ -271,14 +278,14 @@ def _chain_of(
     """Return `certificate` and its issuers.  Of a renewed issuer, the latest certificate counts."""
     chain = [certificate]
     while (last := chain[-1]).issuer != last.subject:
-        issuers = [other for other in others if other not in chain and _issued(other, last)]
+        issuers = [other for other in others if other not in chain and _has_issued(other, last)]
         if not issuers:
             break
         chain.append(max(issuers, key=lambda issuer: issuer.not_valid_after_utc))
     return tuple(chain)
 
 
-def _issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
     except InvalidSignature:
@@ -288,14 +295,14 @@ def _issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     return True
 
 
-def _may_sign(certificate: x509.Certificate) -> bool:
+def _is_ca(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
         return False
 
 
-def _public_key(pem: bytes) -> PublicKey:
+def _parse_public_key(pem: bytes) -> PublicKey:
     try:
         key = serialization.load_pem_public_key(pem)
     except (ValueError, UnsupportedAlgorithm):
@@ -305,9 +312,9 @@ def _public_key(pem: bytes) -> PublicKey:
     return key
 
 
-def _name(owner: str = "", user: str = "") -> x509.Name:
-    said = ((NameOID.ORGANIZATIONAL_UNIT_NAME, owner), (NameOID.COMMON_NAME, user))
-    return x509.Name([x509.NameAttribute(kind, text) for kind, text in said if text])
+def _x509_name(owner: str = "", user: str = "") -> x509.Name:
+    attributes = ((NameOID.ORGANIZATIONAL_UNIT_NAME, owner), (NameOID.COMMON_NAME, user))
+    return x509.Name([x509.NameAttribute(oid, text) for oid, text in attributes if text])
 
 
 def _builder(
@@ -324,7 +331,7 @@ def _builder(
     )
 
 
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         content_commitment=False,
@@ -338,9 +345,11 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _purposes(*, serves: bool) -> x509.ExtendedKeyUsage:
-    """Whoever serves is a client, too: etcd's members of each other, and its JSON gateway of
-    itself."""
+def _extended_key_usage(*, serves: bool) -> x509.ExtendedKeyUsage:
+    """Allow client authentication, and server authentication too if the owner `serves`.
+
+    Every server is also a client: members call each other, and the JSON gateway calls its own etcd.
+    """
     server = [ExtendedKeyUsageOID.SERVER_AUTH] if serves else []
     return x509.ExtendedKeyUsage([*server, ExtendedKeyUsageOID.CLIENT_AUTH])
 
@@ -349,7 +358,7 @@ def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-# Signs what the controller wants signed; and who the scheduler itself is for members with TLS.
+# The scheduler's uses of the CA: the members' certificates, and its own
 
 
 class CertificatePort(Port):
@@ -364,28 +373,34 @@ class CertificatePort(Port):
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, SignCertificate)
-        # Who asks has looked at the clock when this process started; it may have been set since.
-        wanted = command.contents
-        late = datetime.now(UTC).timestamp() - CLOCK_SKEW_SECONDS - wanted.since
+        # The controller's time is based on the system clock at startup, which may have been
+        # adjusted since.  Shift the validity to the system clock, and shift the reported expiry
+        # back.
+        requested = command.contents
+        clock_offset = datetime.now(UTC).timestamp() - CLOCK_SKEW_SECONDS - requested.since
         contents = evolve(
-            wanted,
-            since=wanted.since + late,
-            until=min(wanted.until + late, self._authority.until),
+            requested,
+            since=requested.since + clock_offset,
+            until=min(requested.until + clock_offset, self._authority.until),
         )
-        contents = _for_a_member(self._authority, contents)
+        contents = _permitted_member_contents(self._authority, contents)
         certificate = self._authority.sign(command.public_key.encode(), contents)
         return CertificateSigned(
             task_id=command.task_id,
             certificate=certificate.decode(),
             authorities=self._authority.certificates.decode(),
-            until=contents.until - late,
+            until=contents.until - clock_offset,
         )
 
 
-def _for_a_member(authority: Authority, contents: CertificateContents) -> CertificateContents:
-    """`contents` as `authority` may sign them.  Raises NotAccepted."""
-    # Members can do without their host names, but not without their address.  If this clock is
-    # wrong, who asks knows better.
+def _permitted_member_contents(
+    authority: Authority, contents: CertificateContents
+) -> CertificateContents:
+    """Drop the host names that `authority` may not sign for, and test the resulting certificate.
+
+    The addresses stay, because a member cannot work without them.  Raises NotAccepted.
+    """
+    # Unavailable means that this machine's clock may be wrong, so leave the check to the executor.
     with suppress(Unavailable):
         contents = evolve(authority.fitting(contents), addresses=contents.addresses)
         authority.try_out(contents)
@@ -393,9 +408,12 @@ def _for_a_member(authority: Authority, contents: CertificateContents) -> Certif
 
 
 def trial_member(authority: Authority, framework: str) -> TrialMember:
-    """For handshakes with external members.  The result raises NotAccepted."""
+    """Return a function that issues a short-lived member identity, or raises NotAccepted.
 
-    def at(address: str) -> Identity:
+    Such an identity tests whether external members would accept a new peer.
+    """
+
+    def issue_for(address: str) -> Identity:
         now = datetime.now(UTC).timestamp()
         contents = member_contents(
             framework=framework,
@@ -404,29 +422,31 @@ def trial_member(authority: Authority, framework: str) -> TrialMember:
             now=now,
             lifetime=CLOCK_SKEW_SECONDS,
         )
-        issued = authority.issue(_for_a_member(authority, contents))
+        issued = authority.issue(_permitted_member_contents(authority, contents))
         return Identity(
             authorities=authority.certificates, certificate=issued.certificate, key=issued.key
         )
 
-    return at
+    return issue_for
 
 
 def signed_by_itself(
     authority: Authority, name: str, server_name: str, lifetime: float, clock: Callable[[], float]
 ) -> IdentityProvider:
-    """Who has the authority needs nobody to sign for him.  `clock` tells Unix time.
+    """Return a provider that issues its own certificate with `authority`, and renews it in time.
 
-    The certificate is for `server_name`, as members' are: it opens their peer ports, where an etcd
-    with users lists its members also to those who are none of them.
+    Like a member's certificate, it is valid for `server_name`.  That gives access to the peer
+    ports, where etcd lists its members without a login.  `clock` returns Unix time.
     """
     lock = threading.Lock()
-    made_at, renew_at, identity = 0.0, 0.0, Identity(authorities=authority.certificates)
+    issued_at = 0.0
+    renew_at = 0.0
+    identity = Identity(authorities=authority.certificates)
 
     def tls_identity() -> Identity:
-        nonlocal made_at, renew_at, identity
+        nonlocal issued_at, renew_at, identity
         with lock:
-            if not made_at <= (now := clock()) < renew_at:  # it may have been put back
+            if not issued_at <= (now := clock()) < renew_at:  # the clock may jump back
                 contents = evolve(client_contents(name, now, lifetime), names=(server_name,))
                 issued = authority.issue(contents)
                 identity = Identity(
@@ -435,7 +455,7 @@ def signed_by_itself(
                     key=issued.key,
                     server_name=server_name,
                 )
-                made_at, renew_at = now, now + lifetime * RENEW_AFTER_SHARE
+                issued_at, renew_at = now, now + lifetime * RENEW_AFTER_SHARE
             return identity
 
     return tls_identity

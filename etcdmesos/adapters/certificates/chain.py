@@ -20,21 +20,21 @@ def verified(identity: Identity) -> tuple[Identity, Expiry]:
     loaded = split_certificates(identity.authorities)
     # A renewed certificate supersedes the one with the same subject.
     by_subject: dict[str, float] = {}
-    for authority in sorted(loaded, key=_until):
+    for authority in sorted(loaded, key=_expires_at):
         if _verifies(authority, identity):
-            by_subject[_subject(authority)] = _until(authority)
+            by_subject[_subject(authority)] = _expires_at(authority)
     if not by_subject:
         check(identity, identity.authorities)  # raises the exact reason
         raise ValueError("no CA certificate verifies it")
     dates = list(by_subject.values())
-    own, *intermediates = map(_until, split_certificates(identity.certificate))
+    own, *intermediates = map(_expires_at, split_certificates(identity.certificate))
     expiry = Expiry(
         own_until=own,
         chain_until=min(dates + intermediates),
         trusted_until=max(dates),
         authorities=tuple(map(fingerprint, loaded)),
     )
-    lasting = (authority for authority in loaded if _until(authority) >= expiry.trusted_until)
+    lasting = (authority for authority in loaded if _expires_at(authority) >= expiry.trusted_until)
     return evolve(identity, authorities=b"".join(lasting)), expiry
 
 
@@ -43,8 +43,8 @@ def client_expiry(identity: Identity) -> float:
 
     That is when its own certificate expires, if it has one, or the last CA that it trusts.
     """
-    trusted_until = max(map(_until, split_certificates(identity.authorities)))
-    own_until = _until(identity.certificate) if identity.certificate else NO_EXPIRY
+    trusted_until = max(map(_expires_at, split_certificates(identity.authorities)))
+    own_until = _expires_at(identity.certificate) if identity.certificate else NO_EXPIRY
     return min(own_until, trusted_until)
 
 
@@ -61,5 +61,5 @@ def _subject(authority: bytes) -> str:
     return repr([certificate["subject"] for certificate in parsed])
 
 
-def _until(certificate: bytes) -> float:
+def _expires_at(certificate: bytes) -> float:
     return min(validity(certificate)[1], NO_EXPIRY)

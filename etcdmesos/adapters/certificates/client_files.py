@@ -24,7 +24,9 @@ _COPY_CA = "copy the cluster's current CA certificate from a scheduler's machine
 _COPY_AGAIN = "copy the TLS files again, and make them readable for the proxy's user"
 _UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
 _REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
-_CUT = re.compile(r"TLS: connection closed|connection was cut|connection reset|broken pipe")
+_CONNECTION_CLOSED = re.compile(
+    r"TLS: connection closed|connection was cut|connection reset|broken pipe"
+)
 
 
 class ClientFiles:
@@ -34,7 +36,7 @@ class ClientFiles:
         """Read the files.  Raises BadUsage, but not for an expired certificate."""
         self._ca_file = ca_file
         self.cert_file = cert_file
-        self._usable = Identity(authorities=b"")
+        self._last_usable = Identity(authorities=b"")
         try:
             self._read = of_files(ca_file, cert_file, key_file, server_name, warn=False)
         except BadUsage as error:
@@ -45,7 +47,7 @@ class ClientFiles:
         """Return the files' identity, or the previous one while they are only partly replaced."""
         with suppress(BadUsage):
             self._reload()
-        return self._usable
+        return self._last_usable
 
     def problem(self, at: float) -> str:
         """Return why the files cannot be used at the Unix time `at`, or ""."""
@@ -53,7 +55,7 @@ class ClientFiles:
             self._reload()
         except BadUsage as error:
             return str(error)
-        identity = self._usable
+        identity = self._last_usable
         if (ca_until := client_expiry(Identity(authorities=identity.authorities))) <= at:
             return f"{self._ca_file}: expired at {iso(ca_until)}; {_COPY_CA}"
         if not identity.certificate:
@@ -76,8 +78,11 @@ class ClientFiles:
         if not self.cert_file:
             return ""
         # About half of the time, a member cuts the connection before its alert can be read.
-        cut_and_foreign = _CUT.search(connection_errors) and accepted_subject(self._usable) is None
-        if cut_and_foreign or _REJECTED.search(connection_errors):
+        closed_and_untrusted = (
+            _CONNECTION_CLOSED.search(connection_errors)
+            and accepted_subject(self._last_usable) is None
+        )
+        if closed_and_untrusted or _REJECTED.search(connection_errors):
             return f"{self.cert_file}: the members reject it; {RENEW}, using this cluster's CA"
         return ""
 
@@ -87,9 +92,13 @@ class ClientFiles:
             identity = self._read()
         except BadUsage as error:
             raise BadUsage(f"{error}; {_COPY_AGAIN}") from None
-        if identity != self._usable and identity.certificate and (user := common_name(identity)):
+        if (
+            identity != self._last_usable
+            and identity.certificate
+            and (user := common_name(identity))
+        ):
             raise BadUsage(
                 f"{self.cert_file}: names the etcd user {user}, which the proxy does not "
                 "support: create a certificate without -as-user"
             )
-        self._usable = identity
+        self._last_usable = identity

@@ -1,6 +1,6 @@
-"""Who a process is in TLS, and whom it trusts: for connections to etcd, and to schedulers.
+"""Loads and checks TLS identities: a process's certificate and key, and the CAs that it trusts.
 
-Standard library alone, as executors have it.
+Executors import this module, so it uses only the standard library's TLS support.
 """
 
 from __future__ import annotations
@@ -26,49 +26,51 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-_OF_MESOS = ("AES256-SHA", "AES128-SHA")
-"""By default Mesos knows ciphers with SHA-1 alone, and a Python built from python.org's sources
+_MESOS_CIPHERS = ("AES256-SHA", "AES128-SHA")
+"""By default, Mesos supports only SHA-1 ciphers, and a Python built from python.org's sources
 offers none of them."""
 
 
 @frozen(kw_only=True, slots=False)
 class Identity:
-    """All in PEM."""
+    """A certificate, its key and the trusted CAs, all as PEM."""
 
     authorities: bytes = field(repr=False)
-    """Whose certificates count, and no others."""
+    """The only CA certificates that are trusted."""
     certificate: bytes = field(default=b"", repr=False)
-    """Our own; empty for nobody in particular."""
+    """This process's certificate, or empty for an anonymous client."""
     key: bytes = field(default=b"", repr=False)
     server_name: str = ""
-    """What a server's certificate must be for; "" for the host that was asked for."""
+    """The name that a server's certificate must have, or "" for the host in the URL."""
     local: bool = False
-    """For a server of this machine: its certificate may be for any name, and without `authorities`
-    of anybody."""
+    """Whether to skip the host name check, as for a server on this machine.
+
+    Without `authorities`, the server's certificate is then not verified at all.
+    """
 
     @cached_property
     def context(self) -> ssl.SSLContext:
-        """For connections as this one.  Raises ssl.SSLError when it is damaged."""
-        return self._context()
+        """The context for client connections.  Raises ssl.SSLError if the PEM data is damaged."""
+        return self._new_client_context()
 
     @cached_property
     def http2_context(self) -> ssl.SSLContext:
-        """The same, for HTTP/2."""
-        context = self._context()
+        """The context for client connections that negotiate HTTP/2."""
+        context = self._new_client_context()
         context.set_alpn_protocols(["h2"])
         return context
 
     def serving(self) -> ssl.SSLContext:
-        """For a server that anybody may ask."""
+        """Return a new server context, which requires no client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         with in_memory(self.certificate + b"\n" + self.key) as path:
             context.load_cert_chain(path)
         return context
 
-    def _context(self) -> ssl.SSLContext:
+    def _new_client_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        _offer_what_mesos_knows(context)
-        # An operator's authority may be one that another one has signed.
+        _add_mesos_ciphers(context)
+        # The operator's CA may be an intermediate one, so trust it without its root.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         if self.local:
             context.check_hostname = False
@@ -83,27 +85,27 @@ class Identity:
 
 
 def of_this_machine() -> ssl.SSLContext:
-    """For connections as nobody in particular, to whom this machine trusts."""
+    """Return a client context that trusts the system's CAs and has no certificate."""
     context = ssl.create_default_context()
-    _offer_what_mesos_knows(context)
+    _add_mesos_ciphers(context)
     return context
 
 
-def _offer_what_mesos_knows(context: ssl.SSLContext) -> None:
-    """Last, so that every other server goes on to choose a better one."""
-    known = [cipher["name"] for cipher in context.get_ciphers()]
-    context.set_ciphers(":".join(dict.fromkeys((*known, *_OF_MESOS))))
+def _add_mesos_ciphers(context: ssl.SSLContext) -> None:
+    """Offer Mesos's ciphers too, but last, so that other servers still choose a stronger one."""
+    default_ciphers = [cipher["name"] for cipher in context.get_ciphers()]
+    context.set_ciphers(":".join(dict.fromkeys((*default_ciphers, *_MESOS_CIPHERS))))
 
 
 IdentityProvider = Callable[[], Identity]
-"""Asked anew for every connection: certificates are renewed."""
+"""A function that is called for every connection, so that renewed certificates take effect."""
 TrialMember = Callable[[str], Identity]
-"""Makes an identity such as a new member at this address would get."""
+"""A function that issues an identity like that of a new member at the given address."""
 
 
 @contextmanager
 def in_memory(content: bytes) -> Iterator[str]:
-    """The path of a file that is on no disk, for libraries that take nothing else."""
+    """Yield the path of an in-memory file with `content`, for libraries that accept only paths."""
     descriptor = memory_file("etcd-mesos")
     try:
         with open(descriptor, "wb", closefd=False) as file:
@@ -114,43 +116,48 @@ def in_memory(content: bytes) -> Iterator[str]:
 
 
 def check(identity: Identity, authorities: bytes) -> None:
-    """Whether who trusts `authorities` would accept this identity, as a server and as a client, now
-    and by this machine's clock.  Raises ssl.SSLError, whose text says why not."""
+    """Check that a peer that trusts `authorities` accepts `identity`, as a server and as a client.
+
+    Validity is judged by this machine's clock.  Raises ssl.SSLError with the reason.
+    """
     trusting = evolve(identity, authorities=authorities)
-    _seen_by_a_server(trusting, trusting.context)
+    _handshake_in_memory(trusting, trusting.context)
 
 
 def common_name(identity: Identity) -> str:
-    """Whom etcd takes this one for; "" for none of its users, or where it is not accepted."""
+    """Return the etcd user in the certificate's common name, or "" if it has none or is
+    rejected."""
     subject = accepted_subject(identity) or ()
     return next((value for ((name, value),) in subject if name == "commonName"), "")
 
 
 def accepted_subject(identity: Identity) -> Any | None:
     """Return the client certificate's subject, or None if its own `authorities` reject it."""
-    unsuspecting = evolve(identity, authorities=b"", local=True)
+    non_verifying = evolve(identity, authorities=b"", local=True)
     try:
-        return _seen_by_a_server(identity, unsuspecting.context)["subject"]
+        return _handshake_in_memory(identity, non_verifying.context)["subject"]
     except ssl.SSLError:
         return None
 
 
-def _seen_by_a_server(identity: Identity, asking: ssl.SSLContext) -> Any:
-    """What a server with this identity, who trusts the same, is shown by who has `asking`.
+def _handshake_in_memory(identity: Identity, client_context: ssl.SSLContext) -> Any:
+    """Connect `client_context` to a server with `identity`, and return the client's certificate.
 
-    Raises ssl.SSLError when one of them refuses the other.
+    The server trusts the CAs of `identity`.  Raises ssl.SSLError if either side rejects the other.
     """
-    serving = identity.serving()
-    serving.verify_mode = ssl.CERT_REQUIRED
-    serving.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    serving.load_verify_locations(cadata=identity.authorities.decode("ascii", "replace"))
+    server_context = identity.serving()
+    server_context.verify_mode = ssl.CERT_REQUIRED
+    server_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    server_context.load_verify_locations(cadata=identity.authorities.decode("ascii", "replace"))
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    asks = asking.wrap_bio(to_client, to_server, server_hostname=identity.server_name or None)
-    answers = serving.wrap_bio(to_server, to_client, server_side=True)
-    for side in (asks, answers, asks, answers):
+    client = client_context.wrap_bio(
+        to_client, to_server, server_hostname=identity.server_name or None
+    )
+    server = server_context.wrap_bio(to_server, to_client, server_side=True)
+    for side in (client, server, client, server):
         with suppress(ssl.SSLWantReadError):
             side.do_handshake()
-    return answers.getpeercert()
+    return server.getpeercert()
 
 
 def of_files(
@@ -162,44 +169,45 @@ def of_files(
     warn: bool = True,
     keep_valid: bool = False,
 ) -> IdentityProvider:
-    """Who these files make one, as they are at the moment: somebody may renew them.
+    """Return a provider that reads these files at each call, so that it picks up renewals.
 
-    With `warn`, each use calls `warn_before_expiry`.  With `keep_valid`, files that become
-    unusable are only logged, and the last valid identity stays in use.
+    With `warn`, each use calls `warn_before_expiry`.  With `keep_valid`, files that become unusable
+    are only logged, and the last valid identity stays in use.
 
-    Raises BadUsage, now and later, beginning with the file; no error shows any of the key.
+    Both this function and the provider raise BadUsage.  Its message begins with the file's path,
+    and never contains key material.
     """
-    known: Identity | None = None
-    problem = ""
+    last_valid: Identity | None = None
+    logged_problem = ""
 
     def read() -> Identity:
-        nonlocal known
-        found = Identity(
+        nonlocal last_valid
+        current = Identity(
             authorities=certificates_in(authorities),
             certificate=certificates_in(certificate) if certificate else b"",
             key=key_in(key) if key else b"",
             server_name=server_name,
         )
-        if found != known:
+        if current != last_valid:
             try:
-                _ = found.context
+                _ = current.context
             except (ssl.SSLError, ValueError) as error:
-                raise BadUsage(_unusable(error, authorities, certificate, key)) from None
-            known = found
-        return known
+                raise BadUsage(_describe_load_error(error, authorities, certificate, key)) from None
+            last_valid = current
+        return last_valid
 
     def tls_identity() -> Identity:
-        nonlocal problem
+        nonlocal logged_problem
         try:
             identity = read()
         except BadUsage as error:
-            if not keep_valid or known is None:
+            if not keep_valid or last_valid is None:
                 raise
-            if str(error) != problem:
+            if str(error) != logged_problem:
                 log.warning("a TLS file is unusable: repair it", extra={"reason": str(error)})
-            problem = str(error)
-            return known
-        problem = ""
+            logged_problem = str(error)
+            return last_valid
+        logged_problem = ""
         if certificate and warn:
             warn_before_expiry(certificate, identity)
         return identity
@@ -208,8 +216,11 @@ def of_files(
     return tls_identity
 
 
-_reminded: dict[str, float] = {}
-"""When what was said last: a client may ask who it is anew for each request that it has."""
+_warned_at: dict[str, float] = {}
+"""When each expiry warning was last logged.
+
+This is global, because a client may create a new provider for each request.
+"""
 
 
 def warn_before_expiry(certificate: str, identity: Identity) -> None:
@@ -220,33 +231,36 @@ def warn_before_expiry(certificate: str, identity: Identity) -> None:
     since, until = validity(identity.certificate)
     now = datetime.now(UTC).timestamp()
     if now - since > (until - since) * (1 - contents.EXPIRY_WARNING_SHARE):
-        said = f"{certificate} {'expires' if now < until else 'has expired'}: {iso(until)}"
-        if now > _reminded.get(said, 0.0) + contents.DAY:
-            _reminded[said] = now
-            log.warning("%s", said)
+        message = f"{certificate} {'expires' if now < until else 'has expired'}: {iso(until)}"
+        if now > _warned_at.get(message, 0.0) + contents.DAY:
+            _warned_at[message] = now
+            log.warning("%s", message)
 
 
 _VALIDITY = re.compile(rb"0.(?:\x17\r|\x18\x0f)(\d+Z)(?:\x17\r|\x18\x0f)(\d+Z)", re.DOTALL)
-"""A sequence of two moments, which nothing before it in a certificate can be."""
+"""The DER sequence of notBefore and notAfter.  No earlier part of a certificate looks like it."""
 
 
 def validity(certificates: bytes) -> tuple[float, float]:
-    """Since when and until when the first of them is good, as Unix times.
+    """Return notBefore and notAfter of the first of `certificates`, as Unix times.
 
-    For ever where that is written in another way than the standard's, which Go, and so etcd, reads.
+    Returns (0, infinity) for dates in a nonstandard format, which Go, and so etcd, accepts.
     """
     first, end, _ = certificates.decode().partition("-----END CERTIFICATE-----")
-    found = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(first + end))
-    if found is None:
+    match = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(first + end))
+    if match is None:
         return 0.0, math.inf
+    # A UTCTime has 13 characters and a two-digit year.  A GeneralizedTime has a four-digit year.
     since, until = (
-        datetime.strptime(f"{one.decode()}+0000", f"%{'y' if len(one) == 13 else 'Y'}%m%d%H%M%SZ%z")
-        for one in found.groups()
+        datetime.strptime(
+            f"{date.decode()}+0000", f"%{'y' if len(date) == 13 else 'Y'}%m%d%H%M%SZ%z"
+        )
+        for date in match.groups()
     )
     return since.timestamp(), until.timestamp()
 
 
-def _unusable(error: Exception, authorities: str, certificate: str, key: str) -> str:
+def _describe_load_error(error: Exception, authorities: str, certificate: str, key: str) -> str:
     if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
         return f"{key}: does not match {certificate}"
     reason = (isinstance(error, ssl.SSLError) and error.reason) or error
@@ -254,12 +268,12 @@ def _unusable(error: Exception, authorities: str, certificate: str, key: str) ->
 
 
 def certificates_in(path: str, origin: str = "") -> bytes:
-    """The certificates of a file (PEM).  Raises BadUsage, naming `origin` or else the path."""
+    """Read the certificates in a PEM file.  Raises BadUsage, naming `origin` or else the path."""
     return contents.extract_certificates(_read(path, origin or path), origin or path)
 
 
 def key_in(path: str, origin: str = "") -> bytes:
-    """The private key of a file (PEM).  Raises BadUsage as `certificates_in` does."""
+    """Read the private key in a PEM file.  Raises BadUsage as `certificates_in` does."""
     return contents.extract_private_key(_read(path, origin or path), origin or path)
 
 

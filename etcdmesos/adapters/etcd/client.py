@@ -1,8 +1,7 @@
 """Builds python-etcd3 clients, for a whole cluster or for one member.
 
-python-etcd3 knows one host; gRPC knows several addresses of one service, tries them in turn, and
-goes on with the next when one is gone.  Both take long to import: whoever needs this imports it
-when it is first used.
+python-etcd3 accepts only one host, but gRPC accepts a list of addresses and fails over between
+them.  Both libraries are slow to import, so import this module only when it is first needed.
 """
 
 from __future__ import annotations
@@ -26,8 +25,8 @@ from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import ListedMember, MemberList, bracketed
 
 if "etcd3" not in sys.modules:
-    # Its own messages are for an old protobuf alone.  An application that has imported them already
-    # has that one, and keeps them.
+    # python-etcd3's generated messages need an old protobuf, so replace them.  An application that
+    # has already imported them has such a protobuf, and keeps them.
     from etcdmesos.adapters.etcd import etcdrpc
 
     for _name in ("", ".auth_pb2", ".kv_pb2", ".rpc_pb2", ".rpc_pb2_grpc"):
@@ -42,18 +41,18 @@ CHANNEL_OPTIONS = (
     ("grpc.enable_http_proxy", 0),
 )
 
-_OPTIONS = (
+_CLUSTER_CHANNEL_OPTIONS = (
     *CHANNEL_OPTIONS,
-    # What etcd sends, its own clients take: a range of keys may be longer than gRPC's 4 MiB.
+    # Accept responses of any size, as etcd's own clients do.  A range may exceed gRPC's 4 MiB.
     ("grpc.max_receive_message_length", -1),
-    # A machine that lost its power closes no connection.  etcd takes a ping every 5 s, and none
-    # while nothing is asked.
+    # A machine that loses power closes no connection, so send pings.  etcd allows one every 5 s,
+    # and none while no call is active.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 3_000),
-    # Newer gRPCs go by this one, of a minute.
+    # Newer versions of gRPC use this timeout instead, which defaults to a minute.
     ("grpc.http2.ping_timeout_ms", 3_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # Nor does it refuse one: the next address is tried after so long.
+    # Such a machine does not refuse connections either, so try the next address after this time.
     ("grpc.min_reconnect_backoff_ms", 2_000),
 )
 
@@ -69,83 +68,94 @@ def client_of(
     password: str = "",
     tls_identity: IdentityProvider | None = None,
 ) -> etcd3.Etcd3Client:
-    """A client of the members at these URLs; `timeout` in seconds is for each request,
-    `tls_identity` for members with TLS.
+    """Build a client that fails over between the members at `client_urls`.
 
-    Raises NoAddress, and BadUsage for what is no client URL.
+    `timeout` is in seconds, for each request.  Raises NoAddress, and BadUsage for an invalid URL.
     """
     addresses: list[tuple[str, int]] = []
     for url in client_urls:
         try:
-            found = socket.getaddrinfo(*host_and_port(url), socket.AF_INET, socket.SOCK_STREAM)
+            resolved = socket.getaddrinfo(*host_and_port(url), socket.AF_INET, socket.SOCK_STREAM)
         except OSError:
             continue
-        addresses += [(str(address[0]), int(address[1])) for *_, address in found]
+        addresses += [(str(address[0]), int(address[1])) for *_, address in resolved]
     if not addresses:
         raise NoAddress(f"no IPv4 address is known for any of {', '.join(client_urls)}")
-    with secured(client_urls[0], tls_identity, _OPTIONS) as told:
+    with secured(client_urls[0], tls_identity, _CLUSTER_CHANNEL_OPTIONS) as arguments:
+        # Open one channel per address.  Each has all addresses, but tries a different one first.
         clients = [
-            _Client(*_target(addresses[first:] + addresses[:first]), timeout=timeout, **told)
+            _Client(
+                *_grpc_target(addresses[first:] + addresses[:first]), timeout=timeout, **arguments
+            )
             for first in range(len(addresses))
         ]
-    client, members = clients[0], Members([one.channel for one in clients])
+    client = clients[0]
+    members = Members([each_client.channel for each_client in clients])
     channel = grpc.intercept_channel(members, members)
     if user:
-        ask = etcd3.etcdrpc.AuthStub(channel).Authenticate
+        authenticate = etcd3.etcdrpc.AuthStub(channel).Authenticate
         request = etcd3.etcdrpc.AuthenticateRequest(name=user, password=password)
-        channel = grpc.intercept_channel(channel, Login(lambda: str(ask(request, timeout).token)))
+        channel = grpc.intercept_channel(
+            channel, Login(lambda: str(authenticate(request, timeout).token))
+        )
     _speak_through(client, channel)
     stub = etcd3.etcdrpc.WatchStub(channel)
     client.watcher = Watcher(stub, timeout=timeout, metadata=WITH_LEADER)
     return client
 
 
-def _target(addresses: Sequence[tuple[str, int]]) -> tuple[str, int]:
-    """Host and port for python-etcd3, which make what gRPC calls a target: `ipv4:`, and the
-    addresses in the order in which they are tried."""
+def _grpc_target(addresses: Sequence[tuple[str, int]]) -> tuple[str, int]:
+    """Return a host and a port that python-etcd3 joins into a gRPC target with all `addresses`.
+
+    The target is `ipv4:HOST:PORT,HOST:PORT,...`, and gRPC tries the addresses in that order.
+    """
     *others, (host, port) = addresses
     return "ipv4:" + ",".join([*(f"{h}:{p}" for h, p in others), host]), port
 
 
 class _Client(etcd3.Etcd3Client):  # type: ignore[misc]  # python-etcd3 ships no types
     def close(self) -> None:
-        """As python-etcd3 has it."""
+        """Stop the watcher's thread, and close the channel."""
         if isinstance(self.watcher, Watcher):
             self.watcher.close()
         super().close()
 
     def lock(self, name: str, ttl: int = 60) -> etcd3.Lock:
-        """As python-etcd3 has it."""
+        """Return the distributed lock `name`, which is not acquired yet."""
         return _Lock(name, ttl=ttl, etcd_client=self)
 
 
 class _Lock(etcd3.Lock):  # type: ignore[misc]  # python-etcd3 ships no types
     def acquire(self, timeout: float | None = 10) -> bool:
-        """As python-etcd3 has it, whose own fails where somebody else holds the lock: newer
-        tenacities wait in another way."""
-        client, of = self.etcd_client, self.etcd_client.transactions
-        until = None if timeout is None else time.monotonic() + timeout
+        """Try to acquire the lock within `timeout` seconds, and return whether that succeeded.
+
+        python-etcd3's own method fails on a contended lock with newer versions of tenacity.
+        """
+        client = self.etcd_client
+        operations = self.etcd_client.transactions
+        deadline = None if timeout is None else time.monotonic() + timeout
         while True:
             self.lease = client.lease(self.ttl)
-            taken, found = client.transaction(
-                compare=[of.create(self.key) == 0],
-                success=[of.put(self.key, self.uuid, lease=self.lease)],
-                failure=[of.get(self.key)],
+            acquired, responses = client.transaction(
+                compare=[operations.create(self.key) == 0],
+                success=[operations.put(self.key, self.uuid, lease=self.lease)],
+                failure=[operations.get(self.key)],
             )
-            if taken:
+            if acquired:
                 return True
             self.lease.revoke()
             self.lease = None
-            left = None if until is None else until - time.monotonic()
-            if left is not None and left <= 0:
+            remaining = None if deadline is None else deadline - time.monotonic()
+            if remaining is not None and remaining <= 0:
                 return False
-            [[(_, holder)]] = found
-            after = holder.response_header.revision + 1
+            # Wait until the holder's key changes, and then try again.
+            [[(_, holder)]] = responses
+            next_revision = holder.response_header.revision + 1
             with suppress(etcd3.exceptions.WatchTimedOut):
-                client.watch_once_response(self.key, left, start_revision=after)
+                client.watch_once_response(self.key, remaining, start_revision=next_revision)
 
     def __enter__(self) -> Self:
-        """Once it is ours, however long that takes.  python-etcd3 goes in after 10 s anyway."""
+        """Wait for the lock indefinitely.  python-etcd3 would continue without it after 10 s."""
         self.acquire(timeout=None)
         return self
 
@@ -154,11 +164,10 @@ class _Lock(etcd3.Lock):  # type: ignore[misc]  # python-etcd3 ships no types
 def secured(
     url: str, tls_identity: IdentityProvider | None, options: tuple[Any, ...]
 ) -> Iterator[dict[str, Any]]:
-    """What an Etcd3Client for `url` is made with, inside the `with`; `options` are gRPC's.
+    """Yield the keyword arguments of an Etcd3Client for `url`: TLS files and gRPC's `options`.
 
-    It takes keys and certificates as files, and reads them at once.
-
-    Raises BadUsage for https:// without anybody to be.
+    The files exist only inside the `with`, which is enough because the client reads them at once.
+    Raises BadUsage for an https:// URL without a `tls_identity`.
     """
     if not url.startswith("https://"):
         yield {"grpc_options": options}
@@ -167,17 +176,20 @@ def secured(
         raise BadUsage(f"{url} needs a client certificate, but none is configured")
     identity = tls_identity()
     with ExitStack() as files:
-        told = {"ca_cert": files.enter_context(in_memory(identity.authorities))}
+        tls_paths = {"ca_cert": files.enter_context(in_memory(identity.authorities))}
         if identity.certificate:
-            told["cert_cert"] = files.enter_context(in_memory(identity.certificate))
-            told["cert_key"] = files.enter_context(in_memory(identity.key))
+            tls_paths["cert_cert"] = files.enter_context(in_memory(identity.certificate))
+            tls_paths["cert_key"] = files.enter_context(in_memory(identity.key))
         if identity.server_name:
             options = (*options, ("grpc.ssl_target_name_override", identity.server_name))
-        yield {"grpc_options": options, **told}
+        yield {"grpc_options": options, **tls_paths}
 
 
 def _speak_through(client: etcd3.Etcd3Client, channel: grpc.Channel) -> None:
-    """python-etcd3 would log in by itself, but once, and keep the token for ever."""
+    """Make `client` send its calls through `channel`, which has the interceptors.
+
+    python-etcd3 can log in by itself, but never renews its token.
+    """
     rpc = etcd3.etcdrpc
     client.channel = channel
     client.kvstub = rpc.KVStub(channel)
@@ -187,70 +199,71 @@ def _speak_through(client: etcd3.Etcd3Client, channel: grpc.Channel) -> None:
 
 
 class Watcher(etcd3.watch.Watcher):  # type: ignore[misc]  # python-etcd3 ships no types
-    """Begins a watch again where the stream's token was refused; and says so where etcd begins
-    none, which otherwise looks like a watch to which nothing is told.
+    """A watcher that retries after an expired token, and raises an error for a rejected watch.
 
-    When its stream ends, python-etcd3 begins the next at once, hundreds of times a second where no
-    member answers.  Here that waits for a watch to be asked for.
+    In python-etcd3, a rejected watch looks like a watch without events.  It also reopens an ended
+    stream at once, hundreds of times a second if no member responds.  This class reopens the stream
+    only when a watch is requested.
     """
 
     def __init__(self, stub: Any, **options: Any) -> None:
-        """As python-etcd3 has it."""
+        """Pass this object to python-etcd3 as its stub, so that `Watch` can delay the real call."""
         super().__init__(self, **options)
         self._stub = stub
         self._closed = False
 
     def Watch(self, requests: Iterator[Any], **options: Any) -> Iterator[Any]:  # noqa: N802
-        """What python-etcd3 takes for etcd's.  Raises ValueError once this is closed."""
+        """Open the stream once there is a first request.  Raises ValueError after `close`."""
         first = None if self._closed else next(requests, None)
         if first is None:
             raise ValueError("closed")
-        answers: Iterator[Any] = self._stub.Watch(chain((first,), requests), **options)
-        return answers
+        responses: Iterator[Any] = self._stub.Watch(chain((first,), requests), **options)
+        return responses
 
     def close(self) -> None:
-        """End the thread that waits for watches."""
+        """Stop the thread that waits for watch requests."""
         self._closed = True
-        with suppress(queue.Full):  # then it does not wait
+        with suppress(queue.Full):  # the thread does not block on a full queue
             self._request_queue.put_nowait(None)
 
     def add_callback(self, *arguments: Any, **options: Any) -> Any:
-        """As python-etcd3 has it.  Raises WatchRefused, too."""
+        """Start a watch, and retry once if the token was renewed.  May raise WatchRefused."""
         try:
             return super().add_callback(*arguments, **options)
-        except WatchRefused as refused:
-            if not refused.again:
+        except WatchRefused as error:
+            if not error.again:
                 raise
         return super().add_callback(*arguments, **options)
 
     def _run(self) -> None:
-        """Until the client is closed, of which gRPC, too, tells by a ValueError."""
+        """Run the watcher's thread until the client is closed, which raises ValueError."""
         with suppress(ValueError):
             super()._run()
 
-    def _handle_response(self, answer: Any) -> None:
-        if answer.created and answer.canceled and not answer.compact_revision:
+    def _handle_response(self, response: Any) -> None:
+        """Pass a rejection to the caller that is creating the watch, and delegate all else."""
+        if response.created and response.canceled and not response.compact_revision:
             with self._lock:
                 if self._new_watch:
-                    self._new_watch.err = WatchRefused(answer.cancel_reason or "refused")
+                    self._new_watch.err = WatchRefused(response.cancel_reason or "refused")
                     self._new_watch_cond.notify_all()
             return
-        super()._handle_response(answer)
+        super()._handle_response(response)
 
 
 def client_of_one(
     client_url: str, timeout: float, tls_identity: IdentityProvider | None
 ) -> etcd3.Etcd3Client:
-    """A client of this member alone, also by IPv6.  Raises BadUsage."""
+    """Build a client for one member, which may have an IPv6 address.  Raises BadUsage."""
     host, port = host_and_port(client_url)
-    with secured(client_url, tls_identity, CHANNEL_OPTIONS) as told:
-        return etcd3.Etcd3Client(bracketed(host), port, timeout=timeout, **told)
+    with secured(client_url, tls_identity, CHANNEL_OPTIONS) as arguments:
+        return etcd3.Etcd3Client(bracketed(host), port, timeout=timeout, **arguments)
 
 
 def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider) -> MemberList:
-    """The member list as a quorum has it, for who has a certificate as one of etcd's users.
+    """Return the member list over gRPC, for a client whose certificate names an etcd user.
 
-    Raises GatewayError without a quorum.
+    Raises GatewayError unless a quorum confirms it.
     """
     rpc = etcd3.etcdrpc
     with client_of_one(client_url, timeout, tls_identity) as client:
@@ -258,26 +271,26 @@ def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider
             try:
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
             except grpc.RpcError as error:
-                # etcd looks who reads only after a quorum has agreed on what is read.
+                # etcd checks permissions only after a quorum has confirmed the read.
                 if not is_access_denied(error.details() or ""):
                     raise
-            answer = client.clusterstub.MemberList(
+            response = client.clusterstub.MemberList(
                 rpc.MemberListRequest(linearizable=True), timeout
             )
         except grpc.RpcError as error:
             raise GatewayError(Outcome.UNKNOWN, error.details() or "no answer") from error
     members = (
         ListedMember(
-            id=f"{one.ID:016x}",
-            name=one.name,
-            peer_urls=tuple(one.peerURLs),
-            client_urls=tuple(one.clientURLs),
-            learner=one.isLearner,
+            id=f"{entry.ID:016x}",
+            name=entry.name,
+            peer_urls=tuple(entry.peerURLs),
+            client_urls=tuple(entry.clientURLs),
+            learner=entry.isLearner,
         )
-        for one in answer.members
+        for entry in response.members
     )
     return MemberList(
-        cluster_id=f"{answer.header.cluster_id:016x}",
+        cluster_id=f"{response.header.cluster_id:016x}",
         members=tuple(sorted(members, key=lambda member: member.id)),
         refusal="authentication is enabled",
     )

@@ -10,29 +10,36 @@ _ROLE = "etcd-mesos-reopening"
 
 
 def stop_writes(gateway: Gateway, alarm: Alarm) -> MemberHealth:
-    """The member's status with the cluster's last revision: it has applied every entry before the
-    alarm, and rejects the writes after it.  Raises GatewayError."""
+    """Raise `alarm`, and return the member's status, which has the cluster's final revision.
+
+    The member has applied every entry before the alarm, and rejects the writes after it.  Raises
+    GatewayError.
+    """
     gateway.raise_alarm(alarm)
     try:
         health = gateway.status()
     except GatewayError as error:
+        # The alarm is already raised, so the error must not claim that nothing has changed.
         raise GatewayError(Outcome.UNKNOWN, str(error)) from error
-    if all(one.kind != alarm.kind for one in health.alarms):
+    if all(active.kind != alarm.kind for active in health.alarms):
         raise GatewayError(Outcome.UNKNOWN, "the member does not report the alarm")
     return health
 
 
 def allow_writes(gateway: Gateway, alarm: Alarm) -> None:
-    """Raises GatewayError."""
+    """Disarm the `alarm` that has stopped the writes.  Raises GatewayError."""
     gateway.disarm(alarm)
     if gateway.status().version.startswith("3.4."):
         _save_applied_index(gateway)
 
 
 def _save_applied_index(gateway: Gateway) -> None:
-    """etcd 3.4 saves how far it has applied its log only with a change.  A member that restarted
-    before the next one would apply the rejected writes again, without the alarm, and so differ from
-    the others.  Adding and deleting a role is a change that takes no revision."""
+    """Make etcd 3.4 save its applied index, which it does only together with a change.
+
+    A member that restarted before the next change would apply the rejected writes again, now
+    without the alarm, and diverge from the others.  Adding and deleting a role is a change that
+    creates no revision.
+    """
     try:
         gateway.call("/v3/auth/role/add", {"name": _ROLE})
     except GatewayError as error:

@@ -1,6 +1,6 @@
-"""Looks at a living cluster that is to be taken in: its members, and how each of them is.
+"""Inspects a running cluster before its adoption: its members, their health and their options.
 
-Changes nothing, decides nothing.
+This module changes nothing in the cluster, and makes no decisions.
 """
 
 from __future__ import annotations
@@ -40,25 +40,32 @@ _NO_METRICS = "/metrics lacks etcd_server_quota_backend_bytes"
 
 @frozen
 class Finder:
-    """Asks as `user` and `tls_identity`; `timeout` in seconds is for each question."""
+    """Inspects a cluster as `user` and with `tls_identity`.  `timeout` is in seconds per call."""
 
     timeout: float = 5.0
     user: EtcdUser | None = None
     tls_identity: IdentityProvider | None = None
     trial: TrialMember | None = None
-    """For handshakes at peer URLs; None if new members get no certificates."""
+    """Issues a certificate to test the peer URLs with.  None if new members get no certificates."""
 
     def find(self, client_urls: Sequence[str]) -> FoundCluster:
-        """The cluster that serves at these URLs.  Raises GatewayError when there is none, or more
-        than one."""
+        """Inspect the cluster at `client_urls` and each of its members.
+
+        Raises GatewayError unless exactly one cluster responds.
+        """
         with ThreadPoolExecutor(max(8, len(client_urls))) as pool:
-            answers = list(pool.map(self._status, client_urls))
-            listing, version = self._list(client_urls, answers)
-            if any(isinstance(one, GatewayError) and one.lacks_access for one in answers):
-                answers = list(pool.map(self._status, client_urls))  # the user has logged in now
-            known = {one.member_id: url for url, one in zip(client_urls, answers, strict=True)
-                     if isinstance(one, MemberHealth)}  # fmt: skip
-            members = tuple(pool.map(partial(self._member, known), listing.members))
+            statuses = list(pool.map(self._status_or_error, client_urls))
+            listing, version = self._list_members(client_urls, statuses)
+            if any(isinstance(status, GatewayError) and status.lacks_access for status in statuses):
+                statuses = list(
+                    pool.map(self._status_or_error, client_urls)
+                )  # the user has logged in now
+            url_by_id = {
+                status.member_id: url
+                for url, status in zip(client_urls, statuses, strict=True)
+                if isinstance(status, MemberHealth)
+            }
+            members = tuple(pool.map(partial(self._inspect_member, url_by_id), listing.members))
         return FoundCluster(
             cluster_id=listing.cluster_id,
             version=version,
@@ -70,47 +77,50 @@ class Finder:
     def _gateway(self, url: str) -> Gateway:
         return GrpcGateway(url, self.timeout, self.user, self.tls_identity)
 
-    def _status(self, url: str) -> MemberHealth | GatewayError:
+    def _status_or_error(self, url: str) -> MemberHealth | GatewayError:
         try:
             return self._gateway(url).status()
         except GatewayError as error:
-            return GatewayError(error.outcome, f"{error}{_remedy(url, error)}", error.code)
+            return GatewayError(error.outcome, f"{error}{_tls_hint(url, error)}", error.code)
 
-    def _list(
-        self, urls: Sequence[str], answers: Iterable[MemberHealth | GatewayError]
+    def _list_members(
+        self, urls: Sequence[str], statuses: Iterable[MemberHealth | GatewayError]
     ) -> tuple[MemberList, str]:
-        """The list, as a quorum has it, and the cluster's version."""
-        ids, failures = set(), {}
-        for url, answer in zip(urls, answers, strict=True):
-            if isinstance(answer, GatewayError):
-                failures[url] = f"{url}: {answer}"
+        """Return the member list, confirmed by a quorum, and the cluster version."""
+        cluster_ids = set()
+        failures = {}
+        for url, status in zip(urls, statuses, strict=True):
+            if isinstance(status, GatewayError):
+                failures[url] = f"{url}: {status}"
             else:
-                ids.add(answer.cluster_id)
-        if len(ids) > 1:
+                cluster_ids.add(status.cluster_id)
+        if len(cluster_ids) > 1:
             raise GatewayError(
-                Outcome.REFUSED, f"these are members of {len(ids)} clusters ({', '.join(ids)})"
+                Outcome.REFUSED,
+                f"these are members of {len(cluster_ids)} clusters ({', '.join(cluster_ids)})",
             )
         for url in urls:
             gateway = self._gateway(url)
             try:
                 listing = gateway.list_members()
-                refusal = listing.refusal or self._refusal_without_certificate(url)
+                refusal = listing.refusal or self._password_login_error(url)
                 return evolve(listing, refusal=refusal), version_at(gateway)
             except GatewayError as error:
                 failures.setdefault(url, f"{url}: {error}")
         raise GatewayError(Outcome.UNREACHABLE, "; ".join(failures.values()))
 
-    def _refusal_without_certificate(self, url: str) -> str:
-        """Why new members would refuse the scheduler; "" if they would not.  Raises GatewayError.
+    def _password_login_error(self, url: str) -> str:
+        """Return why new members would deny the scheduler access, or "".  Raises GatewayError.
 
-        Old members may take the common name in -adopt-cert-file for a user.  New members are not
-        shown that certificate, so name and password must work, too.
+        The existing members may accept the common name in -adopt-cert-file as a user.  New members
+        never see that certificate, so the name and password must work too.
         """
         anonymous = GrpcGateway(url, self.timeout, None, self.tls_identity)
-        if not url.startswith("https:") or not _has_users(anonymous):
+        if not url.startswith("https:") or not _is_auth_enabled(anonymous):
             return ""
 
         def needs_token(token: str) -> None:
+            # This error forces a login.
             if not token:
                 raise GatewayError(Outcome.REFUSED, NO_USER_ERROR)
 
@@ -122,27 +132,30 @@ class Finder:
             return str(error)
         return ""
 
-    def _member(self, known: Mapping[str, str], entry: ListedMember) -> FoundMember:
+    def _inspect_member(self, url_by_id: Mapping[str, str], entry: ListedMember) -> FoundMember:
+        """Find a client URL at which `entry` responds, read its settings, and test its peer
+        URLs."""
         member = FoundMember(
             id=entry.id, name=entry.name, peer_urls=entry.peer_urls, learner=entry.learner
         )
         failure = "it advertises no client URL"
-        # Many members advertise http://localhost:2379: an address that was given is better.
-        for url in [known[entry.id]] if entry.id in known else entry.client_urls:
-            answer = self._status(url)
-            if isinstance(answer, MemberHealth) and answer.member_id == entry.id:
-                member = self._measured(evolve(member, health=answer, client_url=url))
+        # Many members advertise http://localhost:2379, so prefer the operator's URL.
+        for url in [url_by_id[entry.id]] if entry.id in url_by_id else entry.client_urls:
+            status = self._status_or_error(url)
+            if isinstance(status, MemberHealth) and status.member_id == entry.id:
+                member = self._with_settings(evolve(member, health=status, client_url=url))
                 break
-            another = "another member answers at this address"
-            failure = f"{url}: {answer if isinstance(answer, GatewayError) else another}"
+            wrong_member = "another member answers at this address"
+            failure = f"{url}: {status if isinstance(status, GatewayError) else wrong_member}"
         else:
             member = evolve(member, failure=failure)
-        return self._as_a_peer(member)
+        return self._check_peer_urls(member)
 
-    def _measured(self, member: FoundMember) -> FoundMember:
-        """`member`, which has answered, with the values that are in effect there."""
+    def _with_settings(self, member: FoundMember) -> FoundMember:
+        """Return the reachable `member` with its quota, v2 usage, request limits and options."""
         assert member.health is not None
-        url, size = member.client_url, member.health.db_size
+        url = member.client_url
+        size = member.health.db_size
         try:
             quota = self._gateway(url).quota()
             v2 = v2_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
@@ -156,30 +169,31 @@ class Finder:
         return evolve(member, options={**limits, **self._options(url)})
 
     def _options(self, url: str) -> Mapping[str, str]:
-        """It tells them to whoever may ask at all."""
+        """Return the member's command-line options, or {} if they cannot be read."""
         with suppress(GatewayError, BadUsage, ValueError, KeyError, TypeError):
             return options_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
         return {}
 
-    def _as_a_peer(self, member: FoundMember) -> FoundMember:
-        """`member`, with what a new member on this machine would meet at its peer URLs."""
-        failure, refusal = "it has no peer URL", ""
+    def _check_peer_urls(self, member: FoundMember) -> FoundMember:
+        """Return `member`, with the error if a new member here could use none of its peer URLs."""
+        failure = "it has no peer URL"
+        tls_error = ""
         for url in member.peer_urls:
             try:
                 _, host, port = parse_etcd_url(url)
                 with socket.create_connection((host, port), self.timeout) as connection:
-                    address = connection.getsockname()[0]
+                    own_address = connection.getsockname()[0]
             except (OSError, ValueError) as error:
                 failure = f"{url}: {getattr(error, 'strerror', None) or error}"
                 continue
-            if not (refusal := self._handshake(url, address)):
+            if not (tls_error := self._peer_tls_error(url, own_address)):
                 return member
-        return evolve(member, peer_failure="" if refusal else failure, peer_refusal=refusal)
+        return evolve(member, peer_failure="" if tls_error else failure, peer_refusal=tls_error)
 
-    def _handshake(self, url: str, address: str) -> str:
-        """Why a new member at `address` could not talk to `url` over TLS; "" if it could.
+    def _peer_tls_error(self, url: str, address: str) -> str:
+        """Return why a new member at `address` could not talk to `url` over TLS, or "".
 
-        A request is needed: etcd checks a peer's address only after the handshake.
+        This sends a request, because etcd checks a peer's address only after the handshake.
         """
         if self.trial is None or not url.startswith("https:"):
             return ""
@@ -192,15 +206,15 @@ class Finder:
 
 
 def version_at(gateway: Gateway) -> str:
-    """The cluster's version; "" when it is not told: the list is of use without it."""
+    """Return the cluster version, or "" on an error: a member list is useful without it."""
     try:
         return gateway.cluster_version()
     except GatewayError:
         return ""
 
 
-def _has_users(gateway: Gateway) -> bool:
-    """Whether authentication is enabled; 3.4 has no call that tells.  Raises GatewayError."""
+def _is_auth_enabled(gateway: Gateway) -> bool:
+    """Find out by a trial login, because etcd 3.4 has no AuthStatus call.  Raises GatewayError."""
     try:
         gateway.authenticate("", "")
     except GatewayError as error:
@@ -210,7 +224,7 @@ def _has_users(gateway: Gateway) -> bool:
     return False
 
 
-def _remedy(url: str, error: GatewayError) -> str:
-    """A hint for a port that accepts a plain connection, but does not speak gRPC on it."""
-    unspoken = str(error) in (CUT, NOT_GRPC) or "connection reset" in str(error)
-    return " (if it uses TLS, use an https:// URL)" if unspoken and url.startswith("http:") else ""
+def _tls_hint(url: str, error: GatewayError) -> str:
+    """Return a hint if a plain connection was accepted but did not speak gRPC, or else ""."""
+    not_grpc = str(error) in (CUT, NOT_GRPC) or "connection reset" in str(error)
+    return " (if it uses TLS, use an https:// URL)" if not_grpc and url.startswith("http:") else ""

@@ -1,8 +1,8 @@
-"""etcd's JSON gateway: one call, one typed answer or one error.
+"""Calls etcd through its JSON gateway.  Each call returns a typed result or raises an error.
 
-It is here because python-etcd3 knows neither learners nor the newer fields of Status, and because
-the executor must not carry grpc.  So nothing but the standard library, attrs and the package's own
-vocabulary may be imported here; no retries, no threads and no decision belong here either.
+python-etcd3 supports neither learners nor the newer fields of Status, and the executor must not
+depend on gRPC.  So this module imports no third-party library except attrs.  Retries, threads and
+decisions belong to the callers.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ if TYPE_CHECKING:
     from etcdmesos.adapters.etcd.user import EtcdUser
 
 __all__ = [
+    "CommonNameRejected",
     "Gateway",
     "GatewayError",
     "ListedMember",
     "MemberList",
     "Outcome",
-    "TakesNoUser",
     "error_of_etcd",
     "host_and_port",
 ]
@@ -58,10 +58,10 @@ FUTURE_REVISION = 2**63 - 1
 _ID_MAX = 2**64 - 1
 _ALARM = re.compile(r"(?:\bmemberID:(\d+) +)?\balarm:(\w+)")
 
-# gRPC status codes with which etcd says no before, or instead of, changing anything.
-_NOTHING_CHANGED = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
-# With UNAVAILABLE etcd says all sorts of things; these it says before it proposes anything.
-_NOT_PROPOSED = (
+# The gRPC status codes with which etcd rejects a request without changing anything.
+_NOTHING_CHANGED_CODES = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
+# UNAVAILABLE has many meanings.  etcd returns these errors before it proposes anything to raft.
+_NOT_PROPOSED_ERRORS = (
     "etcdserver: unhealthy cluster",
     "etcdserver: rpc not supported for learner",
     "etcdserver: not capable",
@@ -76,40 +76,40 @@ _VERSION_SHARE = 1 / 8
 _CLOCK_TOLERANCE_SECONDS = 0.05
 """A request may time out this much early, because gRPC timeouts are rounded."""
 _LOGIN_SECONDS = 20.0
-"""For one login, a slow hash."""
-_FOR_A_USER = b"CommonName of client"
+"""The timeout of a login, for which etcd computes a slow password hash."""
+_COMMON_NAME_REJECTION = b"CommonName of client"
 
 
-class TakesNoUser(GatewayError):
-    """The gateway refuses certificates that stand for one of etcd's users; over gRPC etcd takes
-    them."""
+class CommonNameRejected(GatewayError):
+    """The JSON gateway rejected a client certificate whose common name identifies an etcd user.
+
+    etcd accepts such a certificate only over gRPC.
+    """
 
 
 @frozen
 class Gateway:
-    """Calls to one member.  Holds no connection; may be used from several threads.
+    """A thread-safe client for one member.  It keeps no connection open.
 
-    `timeout` is in seconds and bounds each call as a whole.  Without a `user` it asks as nobody in
-    particular.
+    `timeout` limits each whole call, in seconds.  Without a `user`, the calls are anonymous.
     """
 
     client_url: str
     timeout: float = 2.0
     user: EtcdUser | None = field(default=None, repr=False, eq=False)
     tls_identity: IdentityProvider | None = field(default=None, repr=False, eq=False)
-    """For https://."""
+    """The TLS identity for an https:// URL."""
     longest: int = ANSWER_BYTES_MAX
-    """So many bytes of an answer are taken."""
 
     def __attrs_post_init__(self) -> None:
         host_and_port(self.client_url)
 
     def status(self) -> MemberHealth:
-        """What the member says of itself, without quorum.  Raises GatewayError.
+        """Return the member's status, which needs no quorum.  Raises GatewayError.
 
-        The alarms come out of Status' errors: etcd's own alarm list is a raft proposal.  Where it
-        is refused, this is what etcd tells everybody.  No token is asked for, which would need a
-        quorum, and a member that waits for the one at hand is not waited for.
+        The alarms are parsed from the errors in Status, because listing them is a raft proposal.
+        This never logs in, which would need a quorum too.  If etcd denies the call, or blocks on
+        the current token, the status is read from the pages that need no login.
         """
         health = self.probe()
         if health.database_blocked:
@@ -128,46 +128,47 @@ class Gateway:
         return health
 
     def _status(self, token: str) -> MemberHealth:
+        """Call Status, and fall back on the pages without a login if it is denied or hangs."""
         deadline = Deadline.of(self.timeout)
         share = _STATUS_SHARE_WITH_TOKEN if token else _STATUS_SHARE
-        patience = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
+        status_deadline = Deadline(self.timeout, deadline.until - self.timeout * (1 - share))
         try:
-            return _health(self._ask("/v3/maintenance/status", {}, patience, token))
+            return _parse_health(self._ask("/v3/maintenance/status", {}, status_deadline, token))
         except GatewayError as error:
-            waits = error.outcome is Outcome.UNKNOWN
-            if not (error.lacks_access or waits):
+            no_response = error.outcome is Outcome.UNKNOWN
+            if not (error.lacks_access or no_response):
                 raise
             if self.user is not None:
                 self.user.is_refused(token, str(error))
             # With a token, Status may only have waited for the member to learn that token.
             blocked = not (error.lacks_access or token)
-            if blocked and time.monotonic() < patience.until - _CLOCK_TOLERANCE_SECONDS:
+            if blocked and time.monotonic() < status_deadline.until - _CLOCK_TOLERANCE_SECONDS:
                 raise  # it failed, and did not time out
             return health_without_login(
                 self.client_url, deadline, error, self.tls_identity, blocked=blocked
             )
 
     def list_members(self, *, itself_will_do: bool = False) -> MemberList:
-        """The member list as a quorum has it at this moment.  Raises GatewayError without one.
+        """Return the member list, confirmed by a quorum.  Raises GatewayError without a quorum.
 
-        With TLS an etcd with users tells it to them, its members and its scheduler alone; where
-        `itself_will_do`, others get a list with this voter in it.
+        With TLS and authentication, only users, members and the scheduler may read the list.  With
+        `allow_partial`, other clients get a list that contains only this voter.
         """
         deadline = Deadline.of(self.timeout)
-        alone = itself_will_do and self.client_url.startswith("https:")
-        if alone and (listing := self._list_without_denied_read(deadline)):
+        own_entry_suffices = itself_will_do and self.client_url.startswith("https:")
+        if own_entry_suffices and (listing := self._list_without_denied_read(deadline)):
             return listing
-        # 3.4 has no linearizable list, and JSON calls get a local one from 3.5 too unless they ask:
-        # a linearizable read first makes the member catch up with all that was committed.
-        refusal = self._reads_with_quorum(deadline)
+        # etcd 3.4 has no linearizable list, and 3.5 returns its local list by default.  So do a
+        # linearizable read first, which makes the member apply everything that was committed.
+        access_error = self._read_with_quorum(deadline)
         try:
-            answer = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
+            response = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            told_to_all = voter_told_to_all if alone else list_told_to_all
-            return told_to_all(self.client_url, deadline, error, self.tls_identity)
-        return evolve(_member_list(answer), refusal=refusal)
+            list_without_login = voter_told_to_all if own_entry_suffices else list_told_to_all
+            return list_without_login(self.client_url, deadline, error, self.tls_identity)
+        return evolve(_parse_member_list(response), refusal=access_error)
 
     def _list_without_denied_read(self, deadline: Deadline) -> MemberList | None:
         """Return the list of a cluster with users, or None if a read must confirm the quorum.
@@ -175,18 +176,20 @@ class Gateway:
         With TLS, etcd logs a stack trace for each read that it denies, and every proxy lists the
         members every two seconds.  Raises GatewayError.
         """
-        refusal = self._refusal_of_hash(deadline)
-        if not refusal or not has_linearizable_member_list(self._version("etcdserver", deadline)):
+        access_error = self._hashkv_access_error(deadline)
+        if not access_error or not has_linearizable_member_list(
+            self._version("etcdserver", deadline)
+        ):
             return None
         try:
-            answer = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
+            response = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
         except GatewayError as error:
             if error.lacks_access:
                 return None
             raise
-        return evolve(_member_list(answer), refusal=refusal)
+        return evolve(_parse_member_list(response), refusal=access_error)
 
-    def _refusal_of_hash(self, deadline: Deadline) -> str:
+    def _hashkv_access_error(self, deadline: Deadline) -> str:
         """Return etcd's error if it needs a user.  Older versions lack this route, and give ""."""
         try:
             self.call("/v3/maintenance/hashkv", {"revision": str(FUTURE_REVISION)}, deadline)
@@ -198,74 +201,80 @@ class Gateway:
         return ""
 
     def confirm_quorum(self) -> None:
-        """Return if a quorum answers, whoever asks.  Raises GatewayError."""
-        self._reads_with_quorum(Deadline.of(self.timeout))
+        """Raise GatewayError unless a quorum responds.  This needs no permission."""
+        self._read_with_quorum(Deadline.of(self.timeout))
 
     def read_nothing(self, deadline: Deadline | None = None) -> None:
-        """Return if a quorum lets this user read.  Raises GatewayError."""
+        """Do a minimal linearizable read.  Raises GatewayError if it is denied or fails."""
         self.call("/v3/kv/range", {"key": "AA==", "countOnly": True}, deadline)
 
-    def _reads_with_quorum(self, deadline: Deadline) -> str:
-        """With what the read was refused for who asked; "" if it was not.  Raises GatewayError."""
+    def _read_with_quorum(self, deadline: Deadline) -> str:
+        """Do a linearizable read, and return etcd's error if access is denied, or else "".
+
+        Either result proves a quorum.  Raises GatewayError for any other failure.
+        """
         try:
             self.read_nothing(deadline)
         except GatewayError as error:
-            # etcd looks who reads only after a quorum has agreed on what is read.
+            # etcd checks permissions only after a quorum has confirmed the read.
             if not error.lacks_access:
                 raise
             return str(error)
         return ""
 
     def cluster_version(self) -> str:
-        """etcd's cluster version; "" while there is none.  Raises GatewayError."""
+        """Return the cluster version, or "" until it is decided.  Raises GatewayError."""
         return self._version("etcdcluster", Deadline.of(self.timeout * _VERSION_SHARE))
 
     def _version(self, name: str, deadline: Deadline) -> str:
-        answer = ask(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
-        version = _read(lambda: str(json.loads(answer.body)[name]))
+        """Return the field `name` of /version, or "" if it is not a version number."""
+        response = ask(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
+        version = _parse_or_raise(lambda: str(json.loads(response.body)[name]))
         return version if version[:1].isdigit() else ""
 
     def list_members_without_quorum(self) -> MemberList:
-        """The list as this member has applied it, perhaps long outdated.  Raises GatewayError.
+        """Return this member's local list, which may be stale.  Raises GatewayError.
 
-        A learner refuses it.
+        A learner rejects this call.
         """
-        return _member_list(self.call("/v3/cluster/member/list", {"linearizable": False}))
+        return _parse_member_list(self.call("/v3/cluster/member/list", {"linearizable": False}))
 
     def count_keys(self) -> int:
-        """How many keys there are, as a quorum has it.  Raises GatewayError."""
-        # From the first possible key on, without end.
-        every = {"key": "AA==", "range_end": "AA==", "countOnly": True}
+        """Return the number of keys, from /metrics if the read is denied.  Raises GatewayError."""
+        # A zero byte, in base64, as both key and range end selects all keys.
+        all_keys = {"key": "AA==", "range_end": "AA==", "countOnly": True}
         try:
-            return _read(lambda: _number(self.call("/v3/kv/range", every), "count"))
-        except GatewayError as refusal:
-            if not refusal.lacks_access:
+            return _parse_or_raise(lambda: _int_field(self.call("/v3/kv/range", all_keys), "count"))
+        except GatewayError as error:
+            if not error.lacks_access:
                 raise
             return keys_told_to_all(
-                self.client_url, Deadline.of(self.timeout), refusal, self.tls_identity
+                self.client_url, Deadline.of(self.timeout), error, self.tls_identity
             )
 
     def add_learner(self, peer_urls: Sequence[str]) -> ListedMember:
-        """Add a learner with these peer URLs; the answer holds its id.  Raises GatewayError."""
+        """Add a learner, and return its entry with the new ID.  Raises GatewayError."""
         request = {"peerURLs": list(peer_urls), "isLearner": True}
-        answer = self.call("/v3/cluster/member/add", request)
-        return _read(lambda: _listed_member(answer["member"]))
+        response = self.call("/v3/cluster/member/add", request)
+        return _parse_or_raise(lambda: _parse_member(response["member"]))
 
     def promote(self, member_id: str) -> None:
         """Make the learner a voter.  Raises GatewayError; REFUSED while it is not caught up."""
-        self.call("/v3/cluster/member/promote", {"ID": _decimal(member_id)})
+        self.call("/v3/cluster/member/promote", {"ID": _decimal_id(member_id)})
 
     def remove_member(self, member_id: str) -> None:
-        """Take the member off the list for ever.  Raises GatewayError; REFUSED if it is on none."""
-        self.call("/v3/cluster/member/remove", {"ID": _decimal(member_id)})
+        """Remove the member permanently.  Raises GatewayError; REFUSED if it is not listed."""
+        self.call("/v3/cluster/member/remove", {"ID": _decimal_id(member_id)})
 
     def move_leader(self, member_id: str) -> None:
-        """Have this member, which leads, hand over to another one.  Raises GatewayError."""
-        self.call("/v3/maintenance/transfer-leadership", {"targetID": _decimal(member_id)})
+        """Transfer the leadership from this member to `member_id`.  Raises GatewayError."""
+        self.call("/v3/maintenance/transfer-leadership", {"targetID": _decimal_id(member_id)})
 
     def compact(self, revision: int) -> None:
-        """Have history before `revision` dropped, and wait until this member has done so, also when
-        it was asked before.  Raises GatewayError."""
+        """Delete the history before `revision`, and wait until this member has done so.
+
+        It is no error if that revision is already compacted.  Raises GatewayError.
+        """
         request = {"revision": str(revision), "physical": True}
         try:
             self.call("/v3/kv/compaction", request)
@@ -274,41 +283,46 @@ class Gateway:
                 raise
 
     def defragment(self) -> None:
-        """Have this member write its database anew; it answers nobody meanwhile.  Raises
-        GatewayError."""
+        """Defragment this member, which serves no requests meanwhile.  Raises GatewayError."""
         self.call("/v3/maintenance/defragment", {})
 
     def disarm(self, alarm: Alarm) -> None:
-        """Have the cluster forget `alarm`.  Raises GatewayError."""
-        self._alarm("DEACTIVATE", alarm)
+        """Deactivate `alarm` in the whole cluster.  Raises GatewayError."""
+        self._change_alarm("DEACTIVATE", alarm)
 
     def raise_alarm(self, alarm: Alarm) -> None:
-        """Return once this member has applied `alarm`.  Raises GatewayError."""
-        self._alarm("ACTIVATE", alarm)
+        """Activate `alarm`, and wait until this member has applied it.  Raises GatewayError."""
+        self._change_alarm("ACTIVATE", alarm)
 
-    def _alarm(self, action: str, alarm: Alarm) -> None:
-        named = {"memberID": _decimal(alarm.member_id), "alarm": alarm.kind}
-        self.call("/v3/maintenance/alarm", {"action": action, **named})
+    def _change_alarm(self, action: str, alarm: Alarm) -> None:
+        alarm_fields = {"memberID": _decimal_id(alarm.member_id), "alarm": alarm.kind}
+        self.call("/v3/maintenance/alarm", {"action": action, **alarm_fields})
 
     def quota(self) -> int:
-        """The size in bytes at which this member refuses writes; 0 if it does not say.  Raises
-        GatewayError."""
+        """Return the member's database quota in bytes, or 0 if unknown.  Raises GatewayError."""
         return quota_told_to_all(self.client_url, Deadline.of(self.timeout), self.tls_identity)
 
     def authenticate(self, name: str, password: str) -> tuple[str, str]:
-        """A token for that user, and the id of the cluster where it is good; two "" while etcd's
-        users are off.  Raises GatewayError."""
+        """Log in, and return the token and the ID of the cluster that issued it.
+
+        Both are "" if authentication is disabled.  Raises GatewayError.
+        """
         request = {"name": name, "password": password}
         try:
-            answer = self._ask("/v3/auth/authenticate", request, Deadline.of(_LOGIN_SECONDS), "")
+            response = self._ask("/v3/auth/authenticate", request, Deadline.of(_LOGIN_SECONDS), "")
         except GatewayError as error:
             if is_auth_disabled_error(str(error)):
                 return "", ""
             raise
-        return _read(lambda: (str(answer["token"]), _hexadecimal(answer["header"]["cluster_id"])))
+        return _parse_or_raise(
+            lambda: (str(response["token"]), _hex_id(response["header"]["cluster_id"]))
+        )
 
     def call(self, path: str, request: object, deadline: Deadline | None = None) -> dict[str, Any]:
-        """The answer to `request`, asked as the user, if there is one.  Raises GatewayError."""
+        """Send `request`, as the user if there is one, and return the response.
+
+        Raises GatewayError.
+        """
         deadline = deadline or Deadline.of(self.timeout)
         if self.user is None:
             return self._ask(path, request, deadline, "")
@@ -323,7 +337,7 @@ class Gateway:
         if token:
             headers["Authorization"] = token
         body = json.dumps(request).encode()
-        answer = ask(
+        response = ask(
             self.client_url,
             path,
             deadline,
@@ -332,25 +346,28 @@ class Gateway:
             tls_identity=self.tls_identity,
             longest=self.longest,
         )
-        return _answer(answer.status, answer.body)
+        return _decode_response(response.status, response.body)
 
 
-def _answer(status: int, body: bytes) -> dict[str, Any]:
-    """The gateway's answer, or its complaint as a GatewayError."""
+def _decode_response(status: int, body: bytes) -> dict[str, Any]:
+    """Return the gateway's JSON response, or raise its error as a GatewayError."""
     try:
-        answer = json.loads(body)
+        response = json.loads(body)
     except ValueError:
-        answer = None
-    if status == 400 and body.startswith(_FOR_A_USER):
+        response = None
+    if status == 400 and body.startswith(_COMMON_NAME_REJECTION):
         remedy = "etcd-mesos-ctl client-cert creates one without it"
-        raise TakesNoUser(Outcome.REFUSED, f"{COMMON_NAME_ERROR}: {remedy}")
-    if not isinstance(answer, dict):
+        raise CommonNameRejected(Outcome.REFUSED, f"{COMMON_NAME_ERROR}: {remedy}")
+    if not isinstance(response, dict):
         # A proxy's 502 says nothing about what happened behind it.
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
         raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
     if status == 200:
-        return answer
-    code, message = answer.get("code"), str(answer.get("message") or answer.get("error") or "")
+        return response
+    code, message = (
+        response.get("code"),
+        str(response.get("message") or response.get("error") or ""),
+    )
     if not isinstance(code, int) or not message:
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
         raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
@@ -358,53 +375,53 @@ def _answer(status: int, body: bytes) -> dict[str, Any]:
 
 
 def error_of_etcd(code: int, message: str) -> GatewayError:
-    """The error for etcd's answer with this gRPC status code and text."""
-    refused = code in _NOTHING_CHANGED or message.startswith(_NOT_PROPOSED)
+    """Build the GatewayError for a gRPC status code and message that etcd has returned."""
+    refused = code in _NOTHING_CHANGED_CODES or message.startswith(_NOT_PROPOSED_ERRORS)
     outcome = Outcome.REFUSED if refused else Outcome.UNKNOWN
     return GatewayError(outcome, " ".join(message.split()), code)
 
 
-def _health(answer: dict[str, Any]) -> MemberHealth:
-    return _read(lambda: _health_of(answer))
+def _parse_health(response: dict[str, Any]) -> MemberHealth:
+    return _parse_or_raise(lambda: _build_health(response))
 
 
-def _health_of(answer: dict[str, Any]) -> MemberHealth:
-    header = answer["header"]
+def _build_health(response: dict[str, Any]) -> MemberHealth:
+    header = response["header"]
     # Numbers are strings, and the gateway leaves out what is zero, false or empty.
-    complaints = [str(complaint).strip() for complaint in answer.get("errors", ())]
-    found = [alarm for complaint in complaints if (alarm := _ALARM.search(complaint))]
-    alarms = {Alarm(_hexadecimal(alarm[1] or 0), alarm[2]) for alarm in found}
-    leader = _number(answer, "leader")
+    errors = [str(error).strip() for error in response.get("errors", ())]
+    alarm_matches = [alarm for error in errors if (alarm := _ALARM.search(error))]
+    alarms = {Alarm(_hex_id(alarm[1] or 0), alarm[2]) for alarm in alarm_matches}
+    leader = _int_field(response, "leader")
     return MemberHealth(
-        cluster_id=_hexadecimal(header["cluster_id"]),
-        member_id=_hexadecimal(header["member_id"]),
-        version=str(answer["version"]),
-        leader=_hexadecimal(leader) if leader else "",
-        term=_number(answer, "raftTerm"),
-        commit_index=_number(answer, "raftIndex"),
-        applied_index=_number(answer, "raftAppliedIndex"),
-        revision=_number(header, "revision"),
-        db_size=_number(answer, "dbSize"),
-        db_size_in_use=_number(answer, "dbSizeInUse"),
-        learner=answer.get("isLearner", False) is True,
+        cluster_id=_hex_id(header["cluster_id"]),
+        member_id=_hex_id(header["member_id"]),
+        version=str(response["version"]),
+        leader=_hex_id(leader) if leader else "",
+        term=_int_field(response, "raftTerm"),
+        commit_index=_int_field(response, "raftIndex"),
+        applied_index=_int_field(response, "raftAppliedIndex"),
+        revision=_int_field(header, "revision"),
+        db_size=_int_field(response, "dbSize"),
+        db_size_in_use=_int_field(response, "dbSizeInUse"),
+        learner=response.get("isLearner", False) is True,
         alarms=tuple(sorted(alarms)),
-        errors=tuple(c for c in complaints if not _ALARM.search(c)),
+        errors=tuple(error for error in errors if not _ALARM.search(error)),
     )
 
 
-def _member_list(answer: dict[str, Any]) -> MemberList:
+def _parse_member_list(response: dict[str, Any]) -> MemberList:
     def build() -> MemberList:
-        members = [_listed_member(entry) for entry in answer["members"]]
+        members = [_parse_member(entry) for entry in response["members"]]
         members.sort(key=lambda member: member.id)
-        cluster_id = _hexadecimal(answer["header"]["cluster_id"])
+        cluster_id = _hex_id(response["header"]["cluster_id"])
         return MemberList(cluster_id=cluster_id, members=tuple(members))
 
-    return _read(build)
+    return _parse_or_raise(build)
 
 
-def _listed_member(entry: dict[str, Any]) -> ListedMember:
+def _parse_member(entry: dict[str, Any]) -> ListedMember:
     return ListedMember(
-        id=_hexadecimal(entry["ID"]),
+        id=_hex_id(entry["ID"]),
         name=str(entry.get("name", "")),
         peer_urls=tuple(map(str, entry.get("peerURLs", ()))),
         client_urls=tuple(map(str, entry.get("clientURLs", ()))),
@@ -412,27 +429,27 @@ def _listed_member(entry: dict[str, Any]) -> ListedMember:
     )
 
 
-def _read(build: Callable[[], T]) -> T:
-    """What `build` makes of an answer; an answer it stumbles over is not etcd's."""
+def _parse_or_raise(parse: Callable[[], T]) -> T:
+    """Return `parse()`, or raise GatewayError if the response that it parses is malformed."""
     try:
-        return build()
+        return parse()
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         reason = f"not an etcd gateway response: {error!r}"
         raise GatewayError(Outcome.NOT_ETCD, reason) from error
 
 
-def _number(answer: dict[str, Any], name: str) -> int:
-    return int(answer.get(name, 0))
+def _int_field(response: dict[str, Any], name: str) -> int:
+    return int(response.get(name, 0))
 
 
-def _hexadecimal(decimal: Any) -> str:
+def _hex_id(decimal: Any) -> str:
     number = int(decimal)
     if not 0 <= number <= _ID_MAX:
         raise ValueError(f"not a valid etcd id: {number}")
     return f"{number:016x}"
 
 
-def _decimal(member_id: str) -> str:
+def _decimal_id(member_id: str) -> str:
     if not re.fullmatch(r"[0-9a-f]{16}", member_id):
         raise BadUsage(f"not a member id (16 hex digits): {member_id!r}")
     return str(int(member_id, 16))

@@ -1,7 +1,7 @@
-"""One call of etcd's gRPC interface, by h2: executors and etcd-mesos-ctl have no grpcio.
+"""Makes one gRPC call to etcd with h2, because executors and etcd-mesos-ctl have no grpcio.
 
-The JSON gateway sends a snapshot five times slower, and in 3.4 has no HashKV.  Nothing is read
-ahead.
+The JSON gateway sends a snapshot five times slower, and has no HashKV in etcd 3.4.  The socket is
+read only as fast as the caller consumes the messages.
 """
 
 from __future__ import annotations
@@ -23,17 +23,20 @@ if TYPE_CHECKING:
 
 _BLOCK_BYTES = 256 * 1024
 _WINDOW_BYTES = 16 * 1024 * 1024
-"""Large, or etcd would wait for us on a busy machine.  What is not read yet waits in the kernel."""
+"""The flow-control window is large, or etcd would wait for this process on a busy machine.
+
+Unread data stays in the kernel.
+"""
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 """gRPC's own default; etcd's messages of a snapshot have 32 KiB."""
 _PREFIX = struct.Struct(">BI")
-"""Whether a message is compressed, and its length."""
+"""The prefix of a gRPC message: whether it is compressed, and its length."""
 _UNKNOWN = 2
 """gRPC's status code for any other error."""
 STREAM = 1
 UNIX = "unix://"
 REFUSED = "refused: "
-"""Begins the text of an error that etcd itself has sent."""
+"""The prefix of the message of an error that etcd itself has sent."""
 CUT = "the connection was lost in the middle of the stream"
 NOT_GRPC = "the response is not gRPC"
 
@@ -47,12 +50,12 @@ class NoConnection(StreamFailed):
 
 
 class Rejected(StreamFailed):
-    """etcd answered with an error: `code` is gRPC's status code, and `said` is etcd's text."""
+    """etcd returned an error.  `code` is gRPC's status code."""
 
-    def __init__(self, code: int, said: str) -> None:
-        super().__init__(f"{REFUSED}{said}")
+    def __init__(self, code: int, etcd_message: str) -> None:
+        super().__init__(f"{REFUSED}{etcd_message}")
         self.code = code
-        self.said = said
+        self.said = etcd_message
 
 
 def messages(
@@ -66,10 +69,10 @@ def messages(
     tls_identity: IdentityProvider | None = None,
     announced: int | None = None,
 ) -> Generator[bytes, None, None]:
-    """The messages that answer `request`, a protobuf message, until etcd says that it was all.
+    """Send the protobuf message `request`, and yield the responses until etcd ends the stream.
 
-    `idle_seconds` is how long etcd may send nothing, `seconds` how long all may take.  `announced`
-    replaces the request's length.  Raises BadUsage for an address that is none, and StreamFailed.
+    `idle_seconds` limits each silence, and `seconds` the whole call.  `announced_length` is sent
+    instead of the request's real length.  Raises BadUsage for an invalid URL, and StreamFailed.
     """
     deadline = time.monotonic() + seconds
     try:
@@ -81,7 +84,7 @@ def messages(
     with connection:
         try:
             http2 = begin(connection, client_url, method, request, user_token, announced)
-            yield from _messages(connection, http2, deadline)
+            yield from _read_messages(connection, http2, deadline)
         except TimeoutError as error:
             if time.monotonic() > deadline:
                 raise StreamFailed(f"not complete within {seconds:g} s") from error
@@ -93,32 +96,32 @@ def messages(
 def connect(
     client_url: str, seconds: float, tls_identity: IdentityProvider | None
 ) -> socket.socket:
-    """Raises BadUsage, StreamFailed and OSError."""
+    """Connect to an http, https or unix URL.  Raises BadUsage, StreamFailed and OSError."""
     if client_url.startswith(UNIX):
         return unix_socket(client_url, seconds)
     address = host_and_port(client_url)
     connection = socket.create_connection(address, seconds)
-    # Or a request after a TLS handshake waits 40 ms for an acknowledgement.
+    # Without this, a request after a TLS handshake waits 40 ms for an acknowledgement.
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return (
-        _secured(connection, address[0], tls_identity)
+        _start_tls(connection, address[0], tls_identity)
         if client_url.startswith("https:")
         else connection
     )
 
 
 def unix_socket(url: str, seconds: float) -> socket.socket:
-    """A connection to `unix://PATH`.  Raises OSError."""
+    """Connect to `unix://PATH`.  Raises OSError."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(seconds)
         connection.connect(url.removeprefix(UNIX))
         return connection.dup()
 
 
-def _secured(
+def _start_tls(
     connection: socket.socket, host: str, tls_identity: IdentityProvider | None
 ) -> socket.socket:
-    """The connection with TLS.  Raises StreamFailed and OSError."""
+    """Wrap `connection` in TLS for HTTP/2.  Raises StreamFailed and OSError."""
     if tls_identity is None:
         connection.close()
         raise NoConnection("it needs a client certificate, but none is configured")
@@ -134,10 +137,10 @@ def begin(
     method: str,
     request: bytes,
     user_token: str,
-    announced: int | None = None,
+    announced_length: int | None = None,
 ) -> H2Connection:
     """Send the request as the connection's only stream.  Raises OSError."""
-    # Not at the top: an executor starts without it.
+    # Imported late, because an executor does not need h2 to start.
     from h2.config import H2Configuration
     from h2.connection import H2Connection
     from h2.settings import SettingCodes, Settings
@@ -162,24 +165,28 @@ def begin(
         *([("token", user_token)] if user_token else []),
     ]
     http2.send_headers(STREAM, headers)
-    http2.send_data(STREAM, _PREFIX.pack(0, announced or len(request)) + request, end_stream=True)
+    http2.send_data(
+        STREAM, _PREFIX.pack(0, announced_length or len(request)) + request, end_stream=True
+    )
     connection.sendall(http2.data_to_send())
     return http2
 
 
-def _messages(connection: socket.socket, http2: H2Connection, deadline: float) -> Iterator[bytes]:
-    """The messages in the stream; their end is the stream's good one."""
-    held = bytearray()
+def _read_messages(
+    connection: socket.socket, http2: H2Connection, deadline: float
+) -> Iterator[bytes]:
+    """Yield the stream's messages.  Raises an error unless the stream ends cleanly."""
+    buffer = bytearray()
     while block := connection.recv(_BLOCK_BYTES):
         if time.monotonic() > deadline:
             raise TimeoutError
         try:
-            ended = received(http2, block, held)
+            ended = received(http2, block, buffer)
         except StreamFailed:
-            yield from whole_messages(held, MESSAGE_BYTES_MAX)
+            yield from whole_messages(buffer, MESSAGE_BYTES_MAX)
             raise
-        yield from whole_messages(held, MESSAGE_BYTES_MAX)
-        if ended and held:
+        yield from whole_messages(buffer, MESSAGE_BYTES_MAX)
+        if ended and buffer:
             raise StreamFailed("the stream ended in the middle of a message")
         if ended:
             return
@@ -188,8 +195,10 @@ def _messages(connection: socket.socket, http2: H2Connection, deadline: float) -
 
 
 def received(http2: H2Connection, block: bytes, data: bytearray) -> bool:
-    """Add the stream's part of `block` to `data`.  Returns whether the stream has ended, and raises
-    StreamFailed."""
+    """Feed the received `block` to h2, and append the stream's payload to `data`.
+
+    Returns whether the stream has ended.  Raises StreamFailed.
+    """
     from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
     from h2.exceptions import H2Error
 
@@ -197,39 +206,39 @@ def received(http2: H2Connection, block: bytes, data: bytearray) -> bool:
         events = http2.receive_data(block)
     except H2Error as error:
         raise StreamFailed(NOT_GRPC) from error
-    taken = 0
+    consumed_bytes = 0
     for event in events:
         if isinstance(event, DataReceived):
-            taken += event.flow_controlled_length or 0
+            consumed_bytes += event.flow_controlled_length or 0
             data += event.data or b""
         elif isinstance(event, ResponseReceived | TrailersReceived):
-            _refuse_complaints(dict(event.headers or ()))
+            _raise_for_status(dict(event.headers or ()))
         elif isinstance(event, StreamReset):
             raise StreamFailed("the stream was cut off")
     ended = any(isinstance(event, StreamEnded) for event in events)
-    if taken and not ended:
-        http2.acknowledge_received_data(taken, STREAM)
+    if consumed_bytes and not ended:
+        http2.acknowledge_received_data(consumed_bytes, STREAM)
     return ended
 
 
-def _refuse_complaints(headers: dict[Any, Any]) -> None:
-    """Raises StreamFailed for what says that something is wrong."""
+def _raise_for_status(headers: dict[Any, Any]) -> None:
+    """Raise StreamFailed if the headers or trailers report an HTTP or gRPC error."""
     status = headers.get(":status", "200")
     if status != "200":
         raise StreamFailed(f"HTTP status {status}, not an etcd response")
     if (code := headers.get("grpc-status", "0")) != "0":
-        said = unquote(headers.get("grpc-message", "")) or f"code {code}"
-        raise Rejected(int(code) if code.isdecimal() else _UNKNOWN, " ".join(said.split()))
+        message = unquote(headers.get("grpc-message", "")) or f"code {code}"
+        raise Rejected(int(code) if code.isdecimal() else _UNKNOWN, " ".join(message.split()))
 
 
-def whole_messages(held: bytearray, longest: int) -> Iterator[bytes]:
-    """Remove the complete messages from the start of `held`.  Raises StreamFailed."""
-    while len(held) >= _PREFIX.size:
-        compressed, length = _PREFIX.unpack_from(held)
-        if compressed or length > longest:
+def whole_messages(buffer: bytearray, max_message_bytes: int) -> Iterator[bytes]:
+    """Yield and remove the complete messages at the start of `buffer`.  Raises StreamFailed."""
+    while len(buffer) >= _PREFIX.size:
+        compressed, length = _PREFIX.unpack_from(buffer)
+        if compressed or length > max_message_bytes:
             raise (StreamFailed if compressed else MessageTooLong)("not an etcd response")
         end = _PREFIX.size + length
-        if len(held) < end:
+        if len(buffer) < end:
             return
-        yield bytes(memoryview(held)[_PREFIX.size : end])
-        del held[:end]
+        yield bytes(memoryview(buffer)[_PREFIX.size : end])
+        del buffer[:end]

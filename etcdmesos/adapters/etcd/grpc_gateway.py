@@ -1,7 +1,7 @@
-"""The calls of `Gateway`, sent over gRPC as etcdctl sends them.
+"""Sends the calls of `Gateway` over gRPC, as etcdctl does.
 
 An external member's JSON gateway may be off, may listen on another port, or may reject the client
-certificate.  So requests and answers are translated here instead.
+certificate.  So this module translates between JSON and protobuf instead.
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 
 Fields = Mapping[str, tuple[int, Any]]
-"""By JSON name, a field's number in rpc.proto and its type: int, bool, str, bytes, the names of an
-enum as a tuple, the Fields of a message, or a list of one type if the field is repeated."""
+"""A message's schema, which maps each JSON name to its field number in rpc.proto and its type.
+
+A type is int, bool, str, bytes, a tuple of enum names, the Fields of a nested message, or a list of
+one type for a repeated field.
+"""
 
 _HEADER: Fields = {
     "header": (1, {"cluster_id": (1, int), "member_id": (2, int), "revision": (3, int)})
@@ -77,7 +80,7 @@ _CALLS: Mapping[str, tuple[str, Fields, Fields]] = {
     "/v3/maintenance/status": ("Maintenance/Status", {}, _STATUS),
     "/v3/maintenance/transfer-leadership": ("Maintenance/MoveLeader", {"targetID": (1, int)}, {}),
 }
-"""By JSON path: the gRPC method, the fields of its request, and those of its answer."""
+"""The gRPC method, the request's fields and the response's fields, by JSON path."""
 
 
 @frozen
@@ -85,21 +88,21 @@ class GrpcGateway(Gateway):
     """A Gateway that does not need etcd's JSON gateway.  `call` takes the paths in _CALLS only."""
 
     def _ask(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
-        method, asked, answered = _CALLS[path]
+        method, request_fields, response_fields = _CALLS[path]
         seconds = round(deadline.until - time.monotonic(), 2)
         if seconds <= 0:
             raise GatewayError(Outcome.UNREACHABLE, f"no answer within {deadline.seconds:g} s")
         try:
-            sent = messages(
+            responses = messages(
                 self.client_url,
                 f"/etcdserverpb.{method}",
-                _request(request, asked),
+                _encode_request(request, request_fields),
                 idle_seconds=seconds,
                 seconds=seconds,
                 user_token=token,
                 tls_identity=self.tls_identity,
             )
-            return _answer(Message(b"".join(sent)), {**_HEADER, **answered})
+            return _decode_message(Message(b"".join(responses)), {**_HEADER, **response_fields})
         except Rejected as error:
             raise error_of_etcd(error.code, error.said) from error
         except NoConnection as error:
@@ -109,16 +112,18 @@ class GrpcGateway(Gateway):
             raise GatewayError(outcome, str(error)) from error
 
 
-def _request(request: Mapping[str, Any], fields: Fields) -> bytes:
+def _encode_request(request: Mapping[str, Any], fields: Fields) -> bytes:
+    """Encode a JSON request as protobuf, by the schema `fields`."""
     parts = []
-    for name, given in request.items():
+    for name, json_value in request.items():
         number, kind = fields[name]
-        kind, values = (kind[0], given) if isinstance(kind, list) else (kind, [given])
-        parts += [encoded({number: _on_the_wire(value, kind)}) for value in values]
+        kind, values = (kind[0], json_value) if isinstance(kind, list) else (kind, [json_value])
+        parts += [encoded({number: _wire_value(value, kind)}) for value in values]
     return b"".join(parts)
 
 
-def _on_the_wire(value: Any, kind: Any) -> int | bytes:
+def _wire_value(value: Any, kind: Any) -> int | bytes:
+    """Convert a JSON value of the type `kind` into the number or bytes that protobuf sends."""
     if kind is str:
         return str(value).encode()
     if kind is bytes:
@@ -126,18 +131,18 @@ def _on_the_wire(value: Any, kind: Any) -> int | bytes:
     return kind.index(value) if isinstance(kind, tuple) else int(value)
 
 
-def _answer(message: Message, fields: Fields) -> dict[str, Any]:
-    """Raises StreamFailed."""
-    answer: dict[str, Any] = {}
+def _decode_message(message: Message, fields: Fields) -> dict[str, Any]:
+    """Convert a protobuf message into JSON form, by the schema `fields`.  Raises StreamFailed."""
+    decoded: dict[str, Any] = {}
     for name, (number, kind) in fields.items():
         if kind in (int, bool):
-            answer[name] = kind(message.number(number))
+            decoded[name] = kind(message.number(number))
         elif isinstance(kind, list):
-            answer[name] = [_decoded(data, kind[0]) for data in message.texts(number)]
+            decoded[name] = [_decode_field(data, kind[0]) for data in message.texts(number)]
         else:
-            answer[name] = _decoded(message.text(number), kind)
-    return answer
+            decoded[name] = _decode_field(message.text(number), kind)
+    return decoded
 
 
-def _decoded(data: bytes, kind: Any) -> Any:
-    return data.decode(errors="replace") if kind is str else _answer(Message(data), kind)
+def _decode_field(data: bytes, kind: Any) -> Any:
+    return data.decode(errors="replace") if kind is str else _decode_message(Message(data), kind)

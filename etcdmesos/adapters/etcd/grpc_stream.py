@@ -1,4 +1,4 @@
-"""A gRPC stream without an end, read in batches for little CPU time per message.
+"""Reads an endless gRPC stream in batches, to spend little CPU time per message.
 
 etcd sends one message for each revision.  grpcio and h2 each spend far more time on a message than
 it takes to decode it.  So the socket is read at intervals, DATA frames are unpacked here, and h2
@@ -39,7 +39,7 @@ _BATCH_BYTES = 4 * 1024 * 1024
 
 # HTTP/2 (RFC 9113).
 _FRAME = struct.Struct(">IBI")
-"""Length (24 bits) and type, flags, stream."""
+"""A frame header: the length (24 bits) with the type, the flags, and the stream ID."""
 _FRAME_BYTES_MAX = 16 * 1024
 _DATA, _WINDOW_UPDATE = 0, 8
 _END_STREAM, _PADDED = 1, 8
@@ -57,10 +57,10 @@ def batches(
     tls_identity: IdentityProvider | None,
     cancellation: Cancellation,
 ) -> Generator[list[bytes], None, None]:
-    """The messages that answer `request`, of at most `longest` bytes each.
+    """Send `request`, and yield the responses in batches.
 
-    Only the first one has a time limit.  Always ends by raising StreamFailed, after it has yielded
-    every message that was received.
+    Only the first response has a time limit, of `first_within` seconds.  This always ends by
+    raising StreamFailed, after it has yielded every message that was received.
     """
     try:
         deadline: float | None = time.monotonic() + first_within
@@ -95,28 +95,31 @@ class _Reader:
         self._frames = bytearray()
         self._data = bytearray()
         self._unsent = bytearray()
-        self._read_at = 0.0
+        self._next_read_at = 0.0
         """When to read next, by time.monotonic()."""
 
     def wait(self, deadline: float | None) -> None:
-        """Return when there is something to read.  Raises TimeoutError."""
-        time.sleep(max(0.0, self._read_at - time.monotonic()))
-        left = None if deadline is None else deadline - time.monotonic()
-        if (left is not None and left <= 0) or not self._readable.poll(left and left * 1000):
+        """Wait until the pause is over and the socket is readable.  Raises TimeoutError."""
+        time.sleep(max(0.0, self._next_read_at - time.monotonic()))
+        remaining = None if deadline is None else deadline - time.monotonic()
+        if (remaining is not None and remaining <= 0) or not self._readable.poll(
+            remaining and remaining * 1000
+        ):
             raise TimeoutError
 
-    def read(self, longest: int) -> tuple[list[bytes], StreamFailed | None]:
-        """The messages that have arrived, and why there will be no more."""
-        failure, batch = None, list[bytes]()
-        # In this order, and each despite a failure before it: the last failure came first on the
-        # wire.
-        for step in (self._receive, self._unpack):
+    def read(self, max_message_bytes: int) -> tuple[list[bytes], StreamFailed | None]:
+        """Return the messages that have arrived, and the error that ended the stream, if any."""
+        failure = None
+        batch = list[bytes]()
+        # Run every step even after a failure.  A later step's error replaces an earlier step's,
+        # because its cause came first on the wire.
+        for step in (self._receive, self._unpack_frames):
             try:
                 step()
             except StreamFailed as error:
                 failure = error
         try:
-            for message in whole_messages(self._data, longest):
+            for message in whole_messages(self._data, max_message_bytes):
                 batch.append(message)
         except StreamFailed as error:
             failure = error
@@ -124,6 +127,7 @@ class _Reader:
         return batch, failure
 
     def _receive(self) -> None:
+        """Buffer the bytes that have arrived, and schedule the next read."""
         try:
             while len(self._frames) < _BATCH_BYTES:
                 block = self._connection.recv(_BLOCK_BYTES)
@@ -134,22 +138,26 @@ class _Reader:
             pass
         except OSError as error:
             raise StreamFailed(reason_of(error)) from error
-        # With this much traffic the kernel's buffer might fill up during a pause.
+        # Skip the pause under heavy traffic, or the kernel's buffer might fill up.
         pause = GATHER_SECONDS if len(self._frames) < _BLOCK_BYTES else 0.0
-        self._read_at = time.monotonic() + pause
+        self._next_read_at = time.monotonic() + pause
 
-    def _unpack(self) -> None:
-        frames, at, taken = self._frames, 0, 0
-        while len(frames) - at >= _FRAME.size:
-            head, flags, _ = _FRAME.unpack_from(frames, at)
-            length, start = head >> 8, at + _FRAME.size
+    def _unpack_frames(self) -> None:
+        """Move the payload of complete DATA frames to `_data`, and pass other frames to h2."""
+        frames = self._frames
+        offset = 0
+        consumed_bytes = 0
+        while len(frames) - offset >= _FRAME.size:
+            length_and_type, flags, _ = _FRAME.unpack_from(frames, offset)
+            length = length_and_type >> 8
+            start = offset + _FRAME.size
             end = start + length
             if length > _FRAME_BYTES_MAX:
                 raise StreamFailed(NOT_GRPC)
             if end > len(frames):
                 break
-            if head & 0xFF == _DATA:
-                taken += length
+            if length_and_type & 0xFF == _DATA:
+                consumed_bytes += length
                 if flags & _PADDED and length:
                     self._data += frames[start + 1 : end - frames[start]]
                 else:
@@ -157,19 +165,25 @@ class _Reader:
                 if flags & _END_STREAM:
                     raise StreamFailed(_ENDED)
             else:
-                self._control(bytes(frames[at:end]))
-            at = end
-        del frames[:at]
+                self._handle_control_frame(bytes(frames[offset:end]))
+            offset = end
+        del frames[:offset]
         self._unsent += self._http2.data_to_send()
-        for stream in (0, STREAM) if taken else ():
-            self._unsent += _FRAME.pack(4 << 8 | _WINDOW_UPDATE, 0, stream) + taken.to_bytes(4)
+        # h2 has not seen the DATA frames, so reopen the connection's and the stream's window here.
+        for stream in (0, STREAM) if consumed_bytes else ():
+            self._unsent += _FRAME.pack(
+                4 << 8 | _WINDOW_UPDATE, 0, stream
+            ) + consumed_bytes.to_bytes(4)
 
-    def _control(self, frame: bytes) -> None:
+    def _handle_control_frame(self, frame: bytes) -> None:
         if received(self._http2, frame, self._data):
             raise StreamFailed(_ENDED)
 
     def _send(self) -> None:
-        """A failure shows at the next read, after the messages that are still buffered."""
+        """Send as much pending output as the socket accepts.
+
+        Errors are ignored: the next read reports them, after the messages that are still buffered.
+        """
         if self._unsent:
             with contextlib.suppress(OSError):
                 del self._unsent[: self._connection.send(self._unsent)]

@@ -1,8 +1,8 @@
-"""Asks members for the hashes of their data, and for their revisions at one raft index.
+"""Reads the hashes of the members' data, and their revisions at one raft index.
 
 A member applies no writes during HashKV, which takes a hundred times longer if its database is not
-in memory.  So each member first reads its database by the call Hash, which holds up nothing.  Then
-the members are asked one after the other.
+in memory.  So each member first reads its database through the Hash call, which blocks nothing.
+Then the members are hashed one after the other.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.hashes import DataHash, Position
 
 ROUNDS = 3
-"""A compaction between two answers makes them incomparable; then all members are asked again."""
+"""How often to try, because a compaction between two members' hashes makes them incomparable."""
 CATCH_UP_SECONDS = 2.0
-_LOOK_EVERY = 0.05
-_FUTURE = "required revision is a future revision"
+_POLL_SECONDS = 0.05
+_FUTURE_REVISION_ERROR = "required revision is a future revision"
 
 # Fields of etcd's messages (rpc.proto).
 _HEADER, _CLUSTER_ID, _HEADER_REVISION = 1, 1, 3
@@ -36,81 +36,92 @@ _KEY, _RANGE_END, _REVISION, _SERIALIZABLE, _COUNT_ONLY, _COUNT = 1, 2, 4, 7, 9,
 _COMMIT_INDEX, _APPLIED_INDEX = 5, 7
 _COMPACT_AT, _PHYSICAL = 1, 2
 _ACTION, _DEACTIVATE, _ALARMS = 1, 2, 2
-_NEVER = 2**64 - 1
+_NEVER_COMPACTED = 2**64 - 1
 """The compacted revision before the first compaction."""
-_HASH_OF_NOTHING = 1084519789
+_EMPTY_HASH = 1084519789
 
 
 @frozen
 class Hasher:
-    """Calls to one etcd.  All of them raise GatewayError."""
+    """A client for one member's hashes and revisions.  All methods raise GatewayError."""
 
     client_url: str
     seconds: float
     with_token: Callable[[Callable[[str], Message]], Message] = field(repr=False)
     """Calls a function with a user's token, or with "", and returns its result."""
     cluster_id: str = ""
-    """Answers of any other cluster are errors; "" accepts all."""
+    """The ID of the cluster that must respond, or "" to accept any cluster."""
     tls_identity: IdentityProvider | None = field(default=None, repr=False)
 
     def warm_up(self, seconds: float) -> None:
-        """Return once the member has read its whole database within so many seconds."""
+        """Make the member load its database into memory, so that HashKV will be fast.
+
+        Raises GatewayError if even a second read of the database takes longer than `seconds`.
+        """
         for _ in range(2):
-            began = time.monotonic()
+            started_at = time.monotonic()
             self._call("Maintenance/Hash", {})
-            if (took := time.monotonic() - began) <= seconds:
+            if (elapsed := time.monotonic() - started_at) <= seconds:
                 return
         raise GatewayError(
             Outcome.REFUSED,
-            f"hashing would block the member's writes for {took:.0f} s: give it more memory or CPU",
+            f"hashing would block the member's writes for {elapsed:.0f} s: "
+            "give it more memory or CPU",
         )
 
     def hash_at(self, revision: int) -> DataHash:
-        """The hash up to `revision`; 0 is the newest one."""
-        answer = self._call("Maintenance/HashKV", {_HASHED_REVISION: revision})
-        compacted = answer.number(_COMPACT_REVISION)
-        found = DataHash(
-            revision=revision or _header(answer).number(_HEADER_REVISION),
-            compact_revision=0 if compacted == _NEVER else compacted,
-            value=answer.number(_HASH),
+        """Return the hash of the data up to `revision`, or up to the newest revision for 0."""
+        response = self._call("Maintenance/HashKV", {_HASHED_REVISION: revision})
+        compacted = response.number(_COMPACT_REVISION)
+        data_hash = DataHash(
+            revision=revision or _header(response).number(_HEADER_REVISION),
+            compact_revision=0 if compacted == _NEVER_COMPACTED else compacted,
+            value=response.number(_HASH),
         )
         # After a compaction at revision 0, 3.5 returns that compaction's hash as the newest one.
-        stored = not revision and (compacted, found.value) == (_NEVER, _HASH_OF_NOTHING)
-        return self.hash_at(found.revision) if stored and found.revision > 1 else found
+        is_stale = not revision and (compacted, data_hash.value) == (_NEVER_COMPACTED, _EMPTY_HASH)
+        return (
+            self.hash_at(data_hash.revision) if is_stale and data_hash.revision > 1 else data_hash
+        )
 
     def hash_like(self, other: DataHash) -> DataHash:
-        """The hash at the revision of `other`, once this member has that revision."""
-        # Asked for the compacted revision by number, 3.4 refuses and 3.5 returns a stored hash.
+        """Return the hash at the revision of `other`, after a short wait if this member lags."""
+        # For the compacted revision, 3.4 returns an error and 3.5 a stored hash.  So request the
+        # newest revision instead.
         revision = 0 if other.revision == other.compact_revision else other.revision
-        until = time.monotonic() + CATCH_UP_SECONDS
+        deadline = time.monotonic() + CATCH_UP_SECONDS
         while True:
             try:
                 return self.hash_at(revision)
             except GatewayError as error:
-                if _FUTURE not in str(error) or time.monotonic() > until:
+                if _FUTURE_REVISION_ERROR not in str(error) or time.monotonic() > deadline:
                     raise
-            time.sleep(_LOOK_EVERY)
+            time.sleep(_POLL_SECONDS)
 
     def count_keys(self, revision: int = 0) -> int:
-        """How many keys this member has at `revision`."""
-        every: dict[int, int | bytes] = {_KEY: b"\0", _RANGE_END: b"\0", _REVISION: revision}
-        return self._call("KV/Range", {**every, _SERIALIZABLE: 1, _COUNT_ONLY: 1}).number(_COUNT)
+        """Return how many keys this member has at `revision`, or at its newest revision for 0."""
+        all_keys: dict[int, int | bytes] = {_KEY: b"\0", _RANGE_END: b"\0", _REVISION: revision}
+        return self._call("KV/Range", {**all_keys, _SERIALIZABLE: 1, _COUNT_ONLY: 1}).number(_COUNT)
 
-    def is_unreliable(self, found: DataHash) -> bool:
-        """Whether `found` may depend on the progress of a compaction.  When no key is left, etcd
-        also hashes the history that it has not deleted yet."""
+    def is_unreliable(self, data_hash: DataHash) -> bool:
+        """Return whether `data_hash` may depend on the progress of a compaction.
+
+        When no key is left, etcd also hashes the history that it has not deleted yet.
+        """
         try:
-            return found.compact_revision > 0 and not self.count_keys(found.revision)
+            return data_hash.compact_revision > 0 and not self.count_keys(data_hash.revision)
         except GatewayError as error:
             return "corrupt cluster" not in str(error)  # under that alarm nothing is compacted
 
     def revision(self) -> int:
-        """The newest revision of this member."""
+        """Return the newest revision of this member."""
         return _header(self._call("Maintenance/Status", {})).number(_HEADER_REVISION)
 
     def compacted_revision(self) -> int:
-        """The oldest revision that can be read.  Unlike HashKV, this search blocks no writes, and
-        never gets a stored answer."""
+        """Find the oldest readable revision by binary search.
+
+        Unlike HashKV, this blocks no writes, and never returns a stored result.
+        """
         return bisect_left(range(self.revision()), True, lo=1, key=self._can_read)
 
     def _can_read(self, revision: int) -> bool:
@@ -123,16 +134,18 @@ class Hasher:
         return True
 
     def commit_index(self) -> int:
-        """No earlier answer of this member includes a later raft entry.  That is not true of the
-        applied index, which etcd raises only after it has changed the data."""
+        """Return the commit index, which covers all data in this member's earlier responses.
+
+        The applied index may not, because etcd raises it only after it has changed the data.
+        """
         return self._call("Maintenance/Status", {}).number(_COMMIT_INDEX)
 
     def wait_until_applied(self, index: int) -> None:
-        until = time.monotonic() + CATCH_UP_SECONDS
+        deadline = time.monotonic() + CATCH_UP_SECONDS
         while self._call("Maintenance/Status", {}).number(_APPLIED_INDEX) < index:
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 raise GatewayError(Outcome.REFUSED, f"it has not applied raft index {index}")
-            time.sleep(_LOOK_EVERY)
+            time.sleep(_POLL_SECONDS)
 
     def compact(self, revision: int) -> None:
         """Delete the history before `revision`, unless it is gone already."""
@@ -145,19 +158,20 @@ class Hasher:
     def disarm_all(self) -> None:
         """Disarm every alarm."""
         for alarm in self._call("Maintenance/Alarm", {}).parts(_ALARMS):
-            # The request has the member and the kind, too, each one field later.
-            named = {field + 1: alarm.number(field) for field in (1, 2)}
-            self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **named})
+            # Copy the alarm's member ID and kind, whose field numbers are one higher in the
+            # request.
+            alarm_fields = {field + 1: alarm.number(field) for field in (1, 2)}
+            self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **alarm_fields})
 
     def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
-        answer = self.with_token(partial(self._ask, method, encoded(request)))
-        if self.cluster_id not in ("", f"{_header(answer).number(_CLUSTER_ID):016x}"):
+        response = self.with_token(partial(self._ask, method, encoded(request)))
+        if self.cluster_id not in ("", f"{_header(response).number(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
-        return answer
+        return response
 
     def _ask(self, method: str, request: bytes, token: str) -> Message:
         try:
-            sent = messages(
+            responses = messages(
                 self.client_url,
                 f"/etcdserverpb.{method}",
                 request,
@@ -166,21 +180,23 @@ class Hasher:
                 user_token=token,
                 tls_identity=self.tls_identity,
             )
-            return Message(b"".join(sent))
+            return Message(b"".join(responses))
         except StreamFailed as error:
             outcome = Outcome.REFUSED if str(error).startswith(REFUSED) else Outcome.UNKNOWN
             raise GatewayError(outcome, str(error).removeprefix(REFUSED)) from error
 
 
-def _header(answer: Message) -> Message:
-    return Message(answer.text(_HEADER))
+def _header(response: Message) -> Message:
+    return Message(response.text(_HEADER))
 
 
 def hash_members(
     members: Mapping[str, Hasher], stall: float
 ) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
-    """By name, the members' hashes at one revision, their positions, and why others have no hash.
-    A member is skipped if it would apply no writes for more than `stall` seconds."""
+    """Hash the members at one revision, and return their hashes, positions and errors, by name.
+
+    A member is skipped if hashing would block its writes for more than `stall` seconds.
+    """
     skipped: dict[str, str] = {}
     for name, member in members.items():
         try:
@@ -189,20 +205,31 @@ def hash_members(
             skipped[name] = str(error)
     ready = {name: member for name, member in members.items() if name not in skipped}
     for _ in range(ROUNDS):
-        hashes, failures = _round(ready)
-        compacted = {name: ready[name] for name, why in failures.items() if is_compacted(why)}
-        if not compacted and len({one.scope for one in hashes.values()}) <= 1:
+        hashes, failures = _hash_each_once(ready)
+        compacted = {name: ready[name] for name, reason in failures.items() if is_compacted(reason)}
+        if not compacted and len({data_hash.scope for data_hash in hashes.values()}) <= 1:
             break
-        ready = compacted | ready  # the first member may never reach a revision that these have
-    differ = len(set(hashes.values())) > len({one.scope for one in hashes.values()})
-    if differ and all(members[name].is_unreliable(one) for name, one in hashes.items()):
+        # The first member picks the revision, so start with those that have compacted further; a
+        # lagging member may never reach a revision that they still have.
+        ready = compacted | ready
+    # Hashes are comparable only within one scope, so look for a scope with two different hashes.
+    hashes_conflict = len(set(hashes.values())) > len(
+        {data_hash.scope for data_hash in hashes.values()}
+    )
+    if hashes_conflict and all(
+        members[name].is_unreliable(data_hash) for name, data_hash in hashes.items()
+    ):
         return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
-    comparable = not failures and len({one.scope for one in hashes.values()}) == 1
+    comparable = not failures and len({data_hash.scope for data_hash in hashes.values()}) == 1
     return hashes, positions_of(ready, with_compacted=not comparable), {**skipped, **failures}
 
 
 def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
-    """The positions at the highest commit index.  Members that fail or lag are left out."""
+    """Return bounds for each member's revision and compaction at the highest commit index.
+
+    Each member is read before and after it reaches that index.  Members that fail or lag are left
+    out.
+    """
     members = {name: evolve(member, seconds=CATCH_UP_SECONDS) for name, member in members.items()}
 
     def read(member: Hasher) -> tuple[int, int]:
@@ -212,13 +239,15 @@ def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict
                 compacted = member.compacted_revision()
         return member.revision(), compacted
 
-    before, index, positions = {}, 0, {}
+    first_readings = {}
+    index = 0
+    positions = {}
     for name, member in members.items():
         with contextlib.suppress(GatewayError):
             reading = read(member)
             index = max(index, member.commit_index())
-            before[name] = reading
-    for name, (revision, compacted) in before.items():
+            first_readings[name] = reading
+    for name, (revision, compacted) in first_readings.items():
         with contextlib.suppress(GatewayError):
             members[name].wait_until_applied(index)
             later_revision, later_compacted = read(members[name])
@@ -229,7 +258,8 @@ def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict
     return positions
 
 
-def _round(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:
+def _hash_each_once(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:
+    """Hash all members at the revision of the first that responds.  Return hashes and errors."""
     hashes: dict[str, DataHash] = {}
     failures: dict[str, str] = {}
     for name, member in members.items():

@@ -1,6 +1,6 @@
-"""One HTTP request to an etcd and its whole answer, or one error that says what is known then.
+"""Sends one HTTP request to etcd, and returns the whole response for the caller to interpret.
 
-What an answer means is the caller's business.
+A failure is raised as a GatewayError, which says whether the request may have had an effect.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ ANSWER_BYTES_MAX = 8 * 1024 * 1024
 
 
 class Outcome(enum.Enum):
-    """What is known about a call that brought no result."""
+    """How a call failed, which tells whether it may have had an effect."""
 
     REFUSED = "refused"
-    """etcd said no, and nothing was changed."""
+    """etcd rejected the call, and nothing was changed."""
     UNREACHABLE = "unreachable"
-    """There was no connection: the call never left."""
+    """The call was never sent, because there was no connection."""
     NOT_ETCD = "not etcd"
-    """What answered does not speak like etcd; nobody knows what it did."""
+    """The server does not respond like etcd, so the effect is unknown."""
     UNKNOWN = "unknown"
-    """Sent, and no answer tells whether it was carried out."""
+    """The call was sent, and may or may not have been executed."""
 
 
 class GatewayError(EtcdMesosError):
-    """A call without a result.  The text is one line; the address is not in it."""
+    """A call to etcd failed.  The message is one line, without the member's address."""
 
     def __init__(self, outcome: Outcome, reason: str, code: int | None = None) -> None:
         super().__init__(truncate_text(reason))
         self.outcome = outcome
         self.code = code
-        """etcd's gRPC status code, where etcd answered with one."""
+        """The gRPC status code, if etcd returned one."""
 
     @property
     def certain(self) -> bool:
@@ -51,47 +51,46 @@ class GatewayError(EtcdMesosError):
 
     @property
     def lacks_access(self) -> bool:
-        """Whether etcd refused because of who asked."""
+        """Whether etcd rejected the caller's credentials or permissions."""
         return is_access_denied(str(self))
 
 
 @frozen
 class Deadline:
-    """The time that a call may take, all its requests together."""
+    """The time limit of a call, shared by all of its requests."""
 
     seconds: float
     until: float
-    """By time.monotonic()."""
+    """When the limit expires, by time.monotonic()."""
 
     @classmethod
     def of(cls, seconds: float) -> Self:
-        """From now on."""
         return cls(seconds, time.monotonic() + seconds)
 
     def limits(self) -> Limits:
-        """For the next request."""
+        """Return the HTTP client's limits for the time that remains."""
         return Limits(total=self.until - time.monotonic(), whole=self.seconds)
 
 
 @frozen(kw_only=True)
 class Answer:
-    """Of HTTP."""
+    """An HTTP response that was read completely."""
 
     status: int
     headers: Mapping[str, str]
-    """By lower-case name."""
+    """The header values, by lower-case name."""
     body: bytes
 
 
 def host_and_port(client_url: str) -> tuple[str, int]:
-    """The two parts of `http://host:port`, or https.  Raises BadUsage for anything else."""
+    """Split `http[s]://host:port` into host and port.  Raises BadUsage for any other URL."""
     try:
         parts = urlsplit(client_url)
         port = parts.port
     except ValueError as error:
         raise BadUsage(f"not a client URL: {client_url!r} ({error})") from error
-    known = parts.scheme in ("http", "https")
-    if not known or not parts.hostname or not port or parts.path not in ("", "/"):
+    is_http = parts.scheme in ("http", "https")
+    if not is_http or not parts.hostname or not port or parts.path not in ("", "/"):
         raise BadUsage(f"not a client URL (http://host:port): {client_url!r}")
     return parts.hostname, port
 
@@ -106,13 +105,13 @@ def ask(
     tls_identity: IdentityProvider | None = None,
     longest: int = ANSWER_BYTES_MAX,
 ) -> Answer:
-    """GET `path`, or POST `body` to it; over https:// as `tls_identity`.  Of an answer so many
-    bytes are taken.
+    """GET `path`, or POST `body` to it.  An https:// URL uses `tls_identity`.
 
-    Raises BadUsage as `host_and_port` does, and GatewayError when no whole answer came.
+    Raises BadUsage for an invalid URL, and GatewayError unless the whole response arrives.
     """
     host_and_port(client_url)
-    url, method = client_url.rstrip("/") + path, "GET" if body is None else "POST"
+    url = client_url.rstrip("/") + path
+    method = "GET" if body is None else "POST"
     try:
         with request(
             method,
@@ -121,9 +120,9 @@ def ask(
             headers=headers,
             body=body or b"",
             tls_identity=tls_identity,
-        ) as answer:
-            said = answer.body(longest)
-            return Answer(status=answer.status, headers=answer.headers, body=said)
+        ) as response:
+            response_body = response.body(longest)
+            return Answer(status=response.status, headers=response.headers, body=response_body)
     except RequestFailed as error:
         raise GatewayError(_outcome(error), str(error)) from error
 

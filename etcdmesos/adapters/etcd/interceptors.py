@@ -1,6 +1,4 @@
-"""What goes between a client and its calls: requests that are refused for a reason that passes are
-sent again, elsewhere or with another token.
-"""
+"""gRPC interceptors that retry a rejected call on another member or with a new token."""
 
 from __future__ import annotations
 
@@ -15,13 +13,15 @@ from etcdmesos.adapters.etcd.user import PAUSE_SECONDS
 from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error, login_may_help
 
 WITH_LEADER = (("hasleader", "true"),)
-"""Has a member refuse what it is asked while it knows no leader, and end a stream when it has known
-none for some seconds."""
+"""Metadata that makes a member reject calls while it has no leader.
+
+It also ends a stream after some seconds without a leader.
+"""
 _NO_LEADER = "etcdserver: no leader"
 
 
-class _Call(NamedTuple):
-    """What gRPC wants to know of a call."""
+class _CallDetails(NamedTuple):
+    """The fields of grpc.ClientCallDetails."""
 
     method: str
     timeout: float | None
@@ -31,8 +31,8 @@ class _Call(NamedTuple):
     compression: Any
 
 
-def _with(details: Any, *metadata: tuple[str, str]) -> _Call:
-    return _Call(
+def _with_metadata(details: Any, *metadata: tuple[str, str]) -> _CallDetails:
+    return _CallDetails(
         details.method,
         details.timeout,
         (*(details.metadata or ()), *metadata),
@@ -46,97 +46,104 @@ class Members(
     grpc.UnaryUnaryClientInterceptor,  # type: ignore[misc]
     grpc.StreamStreamClientInterceptor,  # type: ignore[misc]
 ):
-    """A channel to one member, which is left for the next when it knows no leader: gRPC stays with
-    one that is cut off from the others, as that goes on to answer its pings.
+    """A thread-safe channel that switches to the next member when the current one has no leader.
 
-    May be used from several threads.
+    gRPC itself would stay with a partitioned member, because that member still responds to pings.
     """
 
     def __init__(self, channels: Sequence[grpc.Channel]) -> None:
-        """Each of them knows all members, and begins with another one."""
+        """Wrap `channels`.  Each has all members' addresses, but tries a different one first."""
         self._channels = channels
-        self._present = 0
+        self._current_index = 0
 
     def __getattr__(self, name: str) -> Any:
-        """What a channel has."""
-        return getattr(self._channels[self._present], name)
+        """Delegate to the current channel."""
+        return getattr(self._channels[self._current_index], name)
 
     def close(self) -> None:
-        """All of them."""
         for channel in self._channels:
             channel.close()
 
-    def _is_left(self, number: int, said: str | None) -> bool:
-        """Whether another member is to be asked instead of that channel's, which `said` this."""
-        if _NO_LEADER not in (said or ""):
+    def _fail_over_if_no_leader(self, index: int, error: str | None) -> bool:
+        """Return whether `error` says "no leader", and if so, move on from the channel `index`."""
+        if _NO_LEADER not in (error or ""):
             return False
-        if self._present == number:
-            self._present = (number + 1) % len(self._channels)
+        if self._current_index == index:  # another thread may have switched already
+            self._current_index = (index + 1) % len(self._channels)
         return True
 
     def intercept_unary_unary(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, request: Any
+        self, continuation: Callable[[_CallDetails, Any], Any], details: Any, request: Any
     ) -> Any:
-        """A request with one answer."""
+        """Send a unary call to each member in turn, until one has a leader."""
         for _ in self._channels:
-            number = self._present
-            call = continuation(_with(details, *WITH_LEADER), request)
-            if not self._is_left(number, call.details()):
+            index = self._current_index
+            call = continuation(_with_metadata(details, *WITH_LEADER), request)
+            if not self._fail_over_if_no_leader(index, call.details()):
                 return call
-        return continuation(details, request)  # they elect one, and it waits for that
+        # No member has a leader, so send a call that waits for the election.
+        return continuation(details, request)
 
     def intercept_stream_stream(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, requests: Iterator[Any]
+        self,
+        continuation: Callable[[_CallDetails, Any], Any],
+        details: Any,
+        requests: Iterator[Any],
     ) -> Iterator[Any]:
-        """Watches, which their owners begin again when they end; and leases."""
+        """Add failover to a watch or a lease keep-alive."""
         if details.method.endswith("/Watch"):
-            return self._watched(lambda: continuation(details, requests))
-        return self._renewed(continuation, details, list(requests))
+            return self._watch_stream(lambda: continuation(details, requests))
+        return self._keep_alive_stream(continuation, details, list(requests))
 
-    def _watched(self, begin: Callable[[], Iterator[Any]]) -> Iterator[Any]:
-        number = self._present
+    def _watch_stream(self, open_stream: Callable[[], Iterator[Any]]) -> Iterator[Any]:
+        """Yield a watch's responses.  Without a leader, switch members for the caller's retry."""
+        index = self._current_index
         try:
-            yield from begin()
+            yield from open_stream()
         except grpc.RpcError as error:
-            self._is_left(number, error.details())
+            self._fail_over_if_no_leader(index, error.details())
             raise
 
-    def _renewed(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, sent: Sequence[Any]
+    def _keep_alive_stream(
+        self,
+        continuation: Callable[[_CallDetails, Any], Any],
+        details: Any,
+        requests: Sequence[Any],
     ) -> Iterator[Any]:
+        """Yield the keep-alive responses of the first member that has a leader."""
         for _ in self._channels:
-            number = self._present
+            index = self._current_index
             try:
-                yield from continuation(_with(details, *WITH_LEADER), iter(sent))
+                yield from continuation(_with_metadata(details, *WITH_LEADER), iter(requests))
             except grpc.RpcError as error:
-                if not self._is_left(number, error.details()):
+                if not self._fail_over_if_no_leader(index, error.details()):
                     raise
             else:
                 return
-        yield from continuation(details, iter(sent))
+        # No member has a leader, so send a call that waits for the election.
+        yield from continuation(details, iter(requests))
 
 
-# Logging in.  etcd forgets a token at each member where it was not used for five minutes, so a
-# client that goes over to another member is refused there.  Changes of users and passwords end
-# tokens, too.  What was refused for its token was not carried out, and is sent again with a new
-# one.
+# Logins.  Each member forgets a token that it has not seen for five minutes, so it rejects a client
+# that fails over to it.  Changes to users and passwords also invalidate tokens.  A call with a
+# rejected token was not executed, so it is safe to retry with a new token.
 
 
 class WatchRefused(grpc.RpcError):  # type: ignore[misc]  # grpc ships no types
-    """etcd does not begin a watch, or not for this token."""
+    """etcd has rejected a watch, possibly because of its token."""
 
     def __init__(self, details: str, *, again: bool = False) -> None:
-        """`again`: it may be begun now."""
+        """`retryable` means that the token has been renewed, so another attempt may succeed."""
         super().__init__(details)
         self._details = details
         self.again = again
 
     def code(self) -> grpc.StatusCode:
-        """As for any other call without access."""
+        """Return the same status code as any other denied call."""
         return grpc.StatusCode.PERMISSION_DENIED
 
     def details(self) -> str:
-        """In etcd's words."""
+        """Return etcd's reason."""
         return self._details
 
 
@@ -145,96 +152,119 @@ class Login(
     grpc.UnaryStreamClientInterceptor,  # type: ignore[misc]
     grpc.StreamStreamClientInterceptor,  # type: ignore[misc]
 ):
-    """Goes between a channel and its calls.  May be used from several threads."""
+    """Adds a token to each call, and logs in again if etcd rejects it.  It is thread-safe."""
 
     def __init__(self, authenticate: Callable[[], str]) -> None:
-        """`authenticate` gets a token for name and password; it is called at once.  Raises
-        grpc.RpcError, also later on, when those are refused."""
+        """Log in now by calling `authenticate`, which returns a token.
+
+        Raises grpc.RpcError if etcd rejects the credentials, and so does a later call that logs in.
+        """
         self._authenticate = authenticate
         self._lock = threading.Lock()
         self._token = ""
-        """ "" while etcd's users are off."""
+        """The current token, or "" while authentication is disabled."""
         self._pause_until = 0.0
-        self._refused: grpc.RpcError | None = None
-        """With which name and password were refused last."""
-        self._renew("")
+        self._login_error: grpc.RpcError | None = None
+        """The error with which etcd last rejected the credentials."""
+        self._renew_token("")
 
-    def _renew(self, refused: str) -> None:
-        """Get another token than the one that was refused, unless somebody has."""
+    def _renew_token(self, rejected_token: str) -> None:
+        """Log in again, unless another thread has already replaced `rejected_token`."""
         with self._lock:
-            if self._token != refused:
+            if self._token != rejected_token:
                 return
-            if self._refused is not None and time.monotonic() < self._pause_until:
-                raise self._refused.with_traceback(None)
+            if self._login_error is not None and time.monotonic() < self._pause_until:
+                raise self._login_error.with_traceback(None)
             try:
                 self._token = self._authenticate()
             except grpc.RpcError as error:
                 if not is_auth_disabled_error(error.details() or ""):
                     if is_access_denied(error.details() or ""):
-                        self._refused, self._pause_until = error, time.monotonic() + PAUSE_SECONDS
+                        self._login_error = error
+                        self._pause_until = time.monotonic() + PAUSE_SECONDS
                     raise
                 self._token = ""
 
     def _forget(self, token: str) -> None:
-        """A member that has applied less than the one that gave a token does not refuse it but
-        waits; so does another cluster, such as a reseed makes."""
+        """Stop using `token` after a timeout, which the token may have caused.
+
+        A member that lags behind the token's issuer blocks instead of rejecting it.  So does a
+        member of another cluster, for example after a reseed.
+        """
         with self._lock:
             if self._token == token:
                 self._token = ""
 
-    def _with(self, token: str, details: Any) -> _Call:
-        return _with(details, *([("token", token)] if token else ()))
+    def _with(self, token: str, details: Any) -> _CallDetails:
+        return _with_metadata(details, *([("token", token)] if token else ()))
 
     def intercept_unary_unary(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, request: Any
+        self, continuation: Callable[[_CallDetails, Any], Any], details: Any, request: Any
     ) -> Any:
-        """A request with one answer."""
+        """Send a unary call with the token, and retry once after a login if that may help."""
         token = self._token
         call = continuation(self._with(token, details), request)
         if call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
             self._forget(token)
         if call.code() is grpc.StatusCode.OK or not login_may_help(call.details() or "", token):
             return call
-        self._renew(token)
+        self._renew_token(token)
         return continuation(self._with(self._token, details), request)
 
     def intercept_unary_stream(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, request: Any
+        self, continuation: Callable[[_CallDetails, Any], Any], details: Any, request: Any
     ) -> Iterator[Any]:
-        """A snapshot."""
-        return self._answers(lambda call: continuation(call, request), details)
+        """Add the token to a call with a streamed response, which is a snapshot."""
+        return self._stream_with_login(lambda call: continuation(call, request), details)
 
     def intercept_stream_stream(
-        self, continuation: Callable[[_Call, Any], Any], details: Any, requests: Iterator[Any]
+        self,
+        continuation: Callable[[_CallDetails, Any], Any],
+        details: Any,
+        requests: Iterator[Any],
     ) -> Iterator[Any]:
-        """Watches, which are one stream for as long as the client lives; and leases, each kept
-        alive by a stream of its own with one request."""
-        if details.method.endswith("/Watch"):
-            return self._watched(lambda call: continuation(call, requests), details)
-        sent = list(requests)
-        return self._answers(lambda call: continuation(call, iter(sent)), details)
+        """Add the token to a watch or a lease keep-alive.
 
-    def _answers(self, begin: Callable[[_Call], Iterator[Any]], details: Any) -> Iterator[Any]:
+        All watches share one long-lived stream.  A keep-alive has its own stream with one request,
+        so it can be sent again.
+        """
+        if details.method.endswith("/Watch"):
+            return self._watch_stream(lambda call: continuation(call, requests), details)
+        sent = list(requests)
+        return self._stream_with_login(lambda call: continuation(call, iter(sent)), details)
+
+    def _stream_with_login(
+        self, open_stream: Callable[[_CallDetails], Iterator[Any]], details: Any
+    ) -> Iterator[Any]:
+        """Yield a stream's responses.  If the token is rejected, log in and open it once more."""
         token = self._token
         try:
-            answers = begin(self._with(token, details))
-            first = next(answers, None)
+            responses = open_stream(self._with(token, details))
+            first = next(responses, None)
         except grpc.RpcError as error:
             if not login_may_help(error.details() or "", token):
                 raise
-            self._renew(token)
-            answers = begin(self._with(self._token, details))
-            first = next(answers, None)
+            self._renew_token(token)
+            responses = open_stream(self._with(self._token, details))
+            first = next(responses, None)
         if first is not None:
             yield first
-            yield from answers
+            yield from responses
 
-    def _watched(self, begin: Callable[[_Call], Iterator[Any]], details: Any) -> Iterator[Any]:
-        """The stream keeps the token that it began with, also when etcd has forgotten that: it ends
-        then, as if it had been cut."""
+    def _watch_stream(
+        self, open_stream: Callable[[_CallDetails], Iterator[Any]], details: Any
+    ) -> Iterator[Any]:
+        """Yield the watch stream's responses, until etcd rejects a new watch for its token.
+
+        A stream cannot change its token.  So log in again, and end the stream with WatchRefused.
+        """
         token = self._token
-        for answer in begin(self._with(token, details)):
-            if answer.created and answer.canceled and login_may_help(answer.cancel_reason, token):
-                self._renew(token)
-                raise WatchRefused(answer.cancel_reason, again=True)
-            yield answer
+        for response in open_stream(self._with(token, details)):
+            if (
+                response.created
+                and response.canceled
+                and login_may_help(response.cancel_reason, token)
+            ):
+                self._renew_token(token)
+                raise WatchRefused(response.cancel_reason, again=True)
+            yield response

@@ -1,7 +1,7 @@
-"""The keys of a living cluster: read page by page, and put back in transactions.
+"""Reads the keys of a running cluster page by page, and restores keys in transactions.
 
-Any member is asked, and the next one where that does not answer.  Which keys are to be put back is
-decided in `etcdmesos.backups.keys`.
+If a member does not respond, the next one is tried.  `etcdmesos.backups.keys` decides which keys to
+restore.
 """
 
 from __future__ import annotations
@@ -31,61 +31,66 @@ from etcdmesos.backups.keys import (
 from etcdmesos.etcd.paging import Page
 
 PATIENCE = 60.0
-"""Seconds for which members are asked in turn: more than an election takes, or a restart."""
+"""How long the members are tried in turn.  This is longer than an election or a restart takes."""
 AGAIN = 0.2
-"""Seconds until the next one is asked."""
-_TOO_MUCH = re.compile("too many operations|request is too large|larger than max")
-"""Half of it may do."""
-_BUSY = "too many requests"
+_TOO_LARGE_ERROR = re.compile("too many operations|request is too large|larger than max")
+"""The errors after which a smaller transaction may succeed."""
+_BUSY_ERROR = "too many requests"
 
 
 class Keys:
-    """Used by one thread."""
+    """Reads and writes a cluster's keys, from one thread.  All methods raise GatewayError."""
 
     def __init__(self, members: Sequence[Gateway]) -> None:
         # One value may be as large as the largest request that etcd is configured to accept.
-        self._members = deque(evolve(one, longest=sys.maxsize) for one in members)
+        self._members = deque(evolve(member, longest=sys.maxsize) for member in members)
         self.too_large: set[bytes] = set()
-        """Keys that were not put back, as etcd takes no value so large."""
+        """The keys that were not restored, because etcd rejects values of their size."""
 
     def revision(self, prefix: bytes) -> int:
-        """The cluster's, as a quorum has it, told to who may read what begins with `prefix`.
-        Raises GatewayError, as all here do."""
-        answer = self._ask("range", {"key": _text(prefix), "count_only": True})
-        return int(answer["header"]["revision"])
+        """Return the cluster's revision, by a linearizable read that needs access only to
+        `prefix`."""
+        response = self._ask("range", {"key": _base64(prefix), "count_only": True})
+        return int(response["header"]["revision"])
 
     def exactly(self, key: bytes) -> list[Entry]:
-        """That key, if it exists.  The user needs no permission for any other key."""
-        return _entries(self._ask("range", {"key": _text(key)}))
+        """Return a list with `key`, or an empty list.  This needs no access to any other key."""
+        return _parse_entries(self._ask("range", {"key": _base64(key)}))
 
     def below(self, prefix: bytes) -> Iterator[Entry]:
-        """The keys that begin with `prefix`, in their order.  Each is as it was when its page was
-        read, which is when the last key of the page before had been taken."""
+        """Yield the keys that begin with `prefix`, in key order.
+
+        Each page is read after the previous one has been consumed, so their revisions may differ.
+        """
         page: Page | None = Page.first(prefix)
         while page is not None:
-            wanted = {"key": _text(page.start), "range_end": _text(page.end), "limit": page.limit}
-            # The size of the page may be why a member did not answer: spare the next one.
-            answer = self._ask("range", wanted, retry={**wanted, "limit": 1})
-            entries = _entries(answer)
+            request = {
+                "key": _base64(page.start),
+                "range_end": _base64(page.end),
+                "limit": page.limit,
+            }
+            # A large page may have overloaded the member, so retry with a single key.
+            response = self._ask("range", request, retry={**request, "limit": 1})
+            entries = _parse_entries(response)
             yield from entries
-            found = [(one.key, len(one.value)) for one in entries]
-            page = page.next_page(found, int(answer.get("count", 0)))
+            value_sizes = [(entry.key, len(entry.value)) for entry in entries]
+            page = page.next_page(value_sizes, int(response.get("count", 0)))
 
     def granted_ttl(self, lease: int) -> int:
         """Return the seconds for which a renewal extends `lease`, or 0 if it no longer exists."""
         return int(self._ask("lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0))
 
     def put_back(self, differences: Sequence[Difference]) -> list[Difference]:
-        """Make these keys as they are wanted, all in one transaction if etcd takes that.
+        """Restore these keys in one transaction.  On a conflict or a size limit, retry in halves.
 
-        Returns those that are left alone: somebody else has changed them since they were read, or
-        they are `too_large`.
+        Returns the skipped keys: those that a client has changed since they were read, and those
+        that are `too_large`.
         """
         try:
-            if not differences or self._try(differences):
+            if not differences or self._try_transaction(differences):
                 return []
         except GatewayError as error:
-            if not _TOO_MUCH.search(str(error)):
+            if not _TOO_LARGE_ERROR.search(str(error)):
                 raise
             if len(differences) == 1:
                 self.too_large.add(differences[0].key)
@@ -94,129 +99,141 @@ class Keys:
         half = len(differences) // 2
         return [*self.put_back(differences[:half]), *self.put_back(differences[half:])]
 
-    def _try(self, differences: Sequence[Difference]) -> bool:
-        """Whether the keys are now known to be as wanted.  After a conflict only a single key is
-        read, because the new values may have any size."""
-        first, alone = differences[0], len(differences) == 1
-        answer = self._ask(
+    def _try_transaction(self, differences: Sequence[Difference]) -> bool:
+        """Write the keys unless any has changed.  Return whether all are known to be restored.
+
+        After a conflict, only a single key is read back, because the new values may have any size.
+        """
+        first = differences[0]
+        is_single_key = len(differences) == 1
+        response = self._ask(
             "txn",
             {
                 "compare": [
                     {
-                        "key": _text(one.key),
+                        "key": _base64(difference.key),
                         "target": "MOD",
                         "result": "EQUAL",
-                        "mod_revision": str(one.revision),
+                        "mod_revision": str(difference.revision),
                     }
-                    for one in differences
+                    for difference in differences
                 ],
-                "success": [_operation(one) for one in differences],
-                "failure": [{"request_range": {"key": _text(first.key)}}] if alone else [],
+                "success": [_restore_operation(difference) for difference in differences],
+                "failure": [{"request_range": {"key": _base64(first.key)}}]
+                if is_single_key
+                else [],
             },
         )
-        if answer.get("succeeded"):
+        if response.get("succeeded"):
             return True
-        if not alone:
+        if not is_single_key:
             return False
-        # It is as wanted if an earlier try was carried out, and its answer lost.
-        present = _entries(answer["responses"][0]["response_range"])
-        return matches_backup(first.in_backup, present[0] if present else None)
+        # The conflict may come from an earlier attempt that succeeded but whose response was lost.
+        current = _parse_entries(response["responses"][0]["response_range"])
+        return matches_backup(first.in_backup, current[0] if current else None)
 
     def _ask(
         self, method: str, request: Mapping[str, Any], *, retry: Mapping[str, Any] | None = None
     ) -> dict[str, Any]:
-        """The answer of the first member that has one.  After a failure, `retry` is sent in place
-        of `request`.
+        """Try the members in turn, and return the first response.
 
-        All that is asked may be asked twice: a transaction changes nothing that has changed.
+        After a failure, `retry` is sent instead of `request`.  Every request is safe to repeat,
+        because a transaction never writes a key that has changed.
         """
         deadline = time.monotonic() + PATIENCE
         while True:
             try:
                 return self._members[0].call(f"/v3/kv/{method}", request)
             except GatewayError as error:
-                final = error.outcome in (Outcome.REFUSED, Outcome.NOT_ETCD)
-                if (final and _BUSY not in str(error)) or time.monotonic() > deadline:
+                is_permanent = error.outcome in (Outcome.REFUSED, Outcome.NOT_ETCD)
+                if (is_permanent and _BUSY_ERROR not in str(error)) or time.monotonic() > deadline:
                     raise
             request = retry or request
             self._members.rotate(-1)
             time.sleep(AGAIN)
 
 
-def _operation(one: Difference) -> dict[str, Any]:
-    if one.in_backup is None:
-        return {"request_delete_range": {"key": _text(one.key)}}
-    put = {"key": _text(one.key), "value": _text(one.in_backup.value), "lease": str(one.lease)}
+def _restore_operation(difference: Difference) -> dict[str, Any]:
+    if difference.in_backup is None:
+        return {"request_delete_range": {"key": _base64(difference.key)}}
+    put = {
+        "key": _base64(difference.key),
+        "value": _base64(difference.in_backup.value),
+        "lease": str(difference.lease),
+    }
     return {"request_put": put}
 
 
-def _entries(answer: Mapping[str, Any]) -> list[Entry]:
-    """The gateway leaves out what is zero or empty."""
+def _parse_entries(response: Mapping[str, Any]) -> list[Entry]:
+    """Return the keys in a range response.  The gateway omits fields that are zero or empty."""
     return [
         Entry(
-            key=b64decode(found["key"]),
-            value=b64decode(found.get("value", "")),
-            lease=int(found.get("lease", 0)),
-            revision=int(found["mod_revision"]),
-            created=int(found.get("create_revision", 0)),
+            key=b64decode(key_value["key"]),
+            value=b64decode(key_value.get("value", "")),
+            lease=int(key_value.get("lease", 0)),
+            revision=int(key_value["mod_revision"]),
+            created=int(key_value.get("create_revision", 0)),
         )
-        for found in answer.get("kvs", ())
+        for key_value in response.get("kvs", ())
     ]
 
 
-def _text(content: bytes) -> str:
+def _base64(content: bytes) -> str:
     return b64encode(content).decode()
 
 
 def put_back(
     backup: Iterable[Entry],
     keys: Keys,
-    wanted: KeyRestoreOptions,
-    tell: Callable[[Progress], None],
+    options: KeyRestoreOptions,
+    on_progress: Callable[[Progress], None],
     before_writing: Callable[[int], None] = lambda _: None,
 ) -> Progress:
-    """Put the keys of `backup`, which come in their order, back into the cluster that serves.
+    """Restore the keys of `backup`, which must be sorted, into the running cluster.
 
-    Nothing that somebody writes meanwhile is overwritten.  Cut off anywhere, it can be done again:
-    what is as it was is left alone.
+    Concurrent writes of clients are never overwritten.  An interrupted restore can be repeated,
+    because keys that already match the backup are skipped.
 
-    `tell` is called after each transaction.  `before_writing` is called before the first one, with
-    a revision: no value that is newer will be overwritten.  Raises GatewayError.
+    `on_progress` is called after each transaction.  `before_writing` is called before the first
+    one, with a revision: no newer value will be overwritten.  Raises GatewayError.
     """
-    progress, since = Progress(), keys.revision(wanted.prefix)
-    if wanted.exact:
-        backup = takewhile(lambda entry: entry.key == wanted.prefix, backup)
-    cluster = keys.exactly(wanted.prefix) if wanted.exact else keys.below(wanted.prefix)
-    found = keys_to_write(backup, cluster, wanted, progress, since)
-    first = list(islice(found, 1))
-    if first and not wanted.dry_run:
-        before_writing(since)
-    return write(chain(first, found), keys, progress, tell, dry_run=wanted.dry_run)
+    progress = Progress()
+    start_revision = keys.revision(options.prefix)
+    if options.exact:
+        backup = takewhile(lambda entry: entry.key == options.prefix, backup)
+    current_entries = keys.exactly(options.prefix) if options.exact else keys.below(options.prefix)
+    differences = keys_to_write(backup, current_entries, options, progress, start_revision)
+    first = list(islice(differences, 1))
+    if first and not options.dry_run:
+        before_writing(start_revision)
+    return write(chain(first, differences), keys, progress, on_progress, dry_run=options.dry_run)
 
 
 def write(
     differences: Iterable[Difference],
     keys: Keys,
     progress: Progress,
-    tell: Callable[[Progress], None],
+    on_progress: Callable[[Progress], None],
     *,
     dry_run: bool,
 ) -> Progress:
-    """Make these keys as they are wanted, unless they have changed since they were read.
+    """Write `differences` in batches, but skip keys that have changed since they were read.
 
-    Returns `progress`, in which they are counted.  Raises GatewayError.
+    Counts the keys in `progress`, and returns it.  Raises GatewayError.
     """
     for batch in batches(differences):
-        left = [] if dry_run else keys.put_back(batch)
-        for one in batch:
-            if one in left:
-                names = (
-                    progress.too_large if one.key in keys.too_large else progress.changed_meanwhile
+        skipped = [] if dry_run else keys.put_back(batch)
+        for difference in batch:
+            if difference in skipped:
+                category = (
+                    progress.too_large
+                    if difference.key in keys.too_large
+                    else progress.changed_meanwhile
                 )
-                names.add(one.key)
+                category.add(difference.key)
                 continue
-            progress.written[one.kind].add(one.key)
-            if one.loses_lease:
-                progress.unleased.add(one.key)
-        tell(progress)
+            progress.written[difference.kind].add(difference.key)
+            if difference.loses_lease:
+                progress.unleased.add(difference.key)
+        on_progress(progress)
     return progress

@@ -18,52 +18,56 @@ from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS
 
 _GRPC_OVERHEAD = 512 * 1024
 """etcd lets gRPC receive this much more than --max-request-bytes."""
-_LONGEST = 2**32 - 1
+_MAX_GRPC_LENGTH = 2**32 - 1
 _TOO_LONG = re.compile(r"larger than max \(\d+ vs\. (\d+)\)")
 _EMPTY_COMPARISON = encoded({1: b""})
 
 
 @frozen
 class Limits:
-    """Of the member at `client_url`; `timeout` in seconds is for each request."""
+    """Measures the limits of the member at `client_url`.  `timeout` is in seconds per request."""
 
     client_url: str
     timeout: float
     tls_identity: IdentityProvider | None
 
     def as_options(self) -> dict[str, str]:
-        """The limits that could be measured, by the names of etcd's options."""
+        """Return the limits that could be measured, by the names of etcd's options."""
         options = {}
         with suppress(StreamFailed):
             # gRPC rejects a message by its announced length, and names the limit.
-            if found := _TOO_LONG.search(self._rejection("KV/Range", b"", _LONGEST)):
-                options["max-request-bytes"] = str(int(found[1]) - _GRPC_OVERHEAD)
+            if match := _TOO_LONG.search(self._error_for("KV/Range", b"", _MAX_GRPC_LENGTH)):
+                options["max-request-bytes"] = str(int(match[1]) - _GRPC_OVERHEAD)
             counts = range(1, MAX_MEASURED_TXN_OPS + 1)
-            options["max-txn-ops"] = str(bisect_left(counts, True, key=self._too_many))
+            options["max-txn-ops"] = str(bisect_left(counts, True, key=self._exceeds_max_txn_ops))
         return options
 
-    def _too_many(self, operations: int) -> bool:
-        """etcd counts the operations first, and then misses their keys.  Raises StreamFailed."""
-        said = self._rejection("KV/Txn", _EMPTY_COMPARISON * operations)
-        if "too many operations" in said:
-            return True
-        if "key is not provided" in said:
-            return False
-        raise StreamFailed(said)
+    def _exceeds_max_txn_ops(self, operations: int) -> bool:
+        """Return whether a transaction with this many operations exceeds --max-txn-ops.
 
-    def _rejection(self, method: str, request: bytes, announced: int | None = None) -> str:
-        """etcd's error; "" if there was none.  Raises StreamFailed."""
-        answers = messages(
+        The operations have no keys, so etcd rejects them anyway, but it checks their number first.
+        Raises StreamFailed.
+        """
+        error = self._error_for("KV/Txn", _EMPTY_COMPARISON * operations)
+        if "too many operations" in error:
+            return True
+        if "key is not provided" in error:
+            return False
+        raise StreamFailed(error)
+
+    def _error_for(self, method: str, request: bytes, announced_length: int | None = None) -> str:
+        """Send `request`, and return etcd's error, or "" if there is none.  Raises StreamFailed."""
+        responses = messages(
             self.client_url,
             f"/etcdserverpb.{method}",
             request,
             idle_seconds=self.timeout,
             seconds=self.timeout,
             tls_identity=self.tls_identity,
-            announced=announced,
+            announced=announced_length,
         )
         try:
-            list(answers)
+            list(responses)
         except Rejected as error:
             return error.said
         return ""

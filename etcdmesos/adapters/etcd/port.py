@@ -1,8 +1,8 @@
-"""Carries out what the core asks of etcd: probes, its member list, changes, defragmentation.
+"""Executes the scheduler's commands to etcd: probes, membership changes and maintenance.
 
-What python-etcd3 can do goes through it, in `client`, the rest through `gateway`, or through
-`grpc_gateway` for external members.  No decision belongs here: a call that fails is reported as it
-failed, and nothing is tried twice.
+Calls go through python-etcd3 (`client`) if it supports them, and otherwise through `gateway`, or
+`grpc_gateway` for external members.  These ports make no decisions: they report a failed call, and
+never retry it.
 """
 
 from __future__ import annotations
@@ -59,14 +59,14 @@ from etcdmesos.statemachine.threads import Job, OrderedWorker, Port, Worker, Wor
 
 log = get_logger(__name__)
 
-_IMPORT_DELAY = 5.0
+_IMPORT_DELAY_SECONDS = 5.0
 """Seconds after which gRPC is imported in any case, so that a standby is ready to take over."""
 _ETCD_REQUEST_SECONDS = 7.0
 """With default options, etcd fails a write after this long."""
 
 
-class _ToMembers(Port):
-    """Asks members as `user`, and those with TLS as `tls_identity`."""
+class _MemberPort(Port):
+    """The base of the ports that call members, as `user` and with `tls_identity`."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class _ToMembers(Port):
         tls_identity: IdentityProvider | None,
         external_tls_identity: IdentityProvider | None,
     ) -> None:
-        """`external_tls_identity` is for members that run outside; None for the same as here."""
+        """Use `external_tls_identity` for external members.  It defaults to `tls_identity`."""
         super().__init__(post, worker)
         self._user = user
         self._tls_identity = tls_identity
@@ -86,19 +86,19 @@ class _ToMembers(Port):
         return self._external_tls_identity if command.outside else self._tls_identity
 
     def _gateway(self, command: ToMember, timeout: float) -> Gateway:
-        return evolve(self._anonymous(command, timeout), user=self._user)
+        return evolve(self._anonymous_gateway(command, timeout), user=self._user)
 
-    def _anonymous(self, command: ToMember, timeout: float) -> Gateway:
-        kind = GrpcGateway if command.outside else Gateway
-        return kind(command.client_url, timeout, None, self._tls_identity_for(command))
+    def _anonymous_gateway(self, command: ToMember, timeout: float) -> Gateway:
+        gateway_class = GrpcGateway if command.outside else Gateway
+        return gateway_class(command.client_url, timeout, None, self._tls_identity_for(command))
 
 
-class EtcdAdapter(_ToMembers):
-    """A CommandPort for everything that is asked of etcd.
+class EtcdAdapter(_MemberPort):
+    """A CommandPort for probes, the member list and membership changes.
 
-    Calls run side by side, at most `parallel` of them.  Each ends in an event within twice its
-    time-out (in seconds): once for waiting, in the worst case, and once for itself.  The resolution
-    of a host name comes on top, and so do the further requests of a probe of a slow member.
+    Up to `parallel` calls run at once.  Each posts an event within twice its timeout (in seconds):
+    once for the queue, at worst, and once for the call.  DNS lookups add to that, and so do the
+    extra requests that probe a slow member.
     """
 
     carries_out = (
@@ -131,17 +131,18 @@ class EtcdAdapter(_ToMembers):
         self._probe_timeout = probe_timeout
         self._progress_timeout = progress_timeout
         self._change_timeout = change_timeout
-        # Probes end by their time-outs; changes of the membership are not waited for.
+        # On close, wait for probes to time out, but not for membership changes.
         self.close_seconds = max(probe_timeout, progress_timeout) + 0.5
         self._import_due = threading.Event()
         self._worker.do(self._import_progress_probe)
 
     def submit(self, command: Command, /) -> None:
-        """Begin `command`.  Returns at once."""
+        """Start `command` without blocking."""
         self._import_due.set()
         super().submit(command)
 
     def _interrupt_commands(self) -> None:
+        # Wake the import job, so that closing does not have to wait for it.
         self._import_due.set()
 
     def _import_progress_probe(self) -> None:
@@ -149,11 +150,11 @@ class EtcdAdapter(_ToMembers):
 
         Any earlier, the import would hold Python's global lock while agents download programs.
         """
-        self._import_due.wait(_IMPORT_DELAY)
+        self._import_due.wait(_IMPORT_DELAY_SECONDS)
         if self._closed:
             return
         try:
-            _progress_probe()
+            _load_prove_progress()
         except Exception:
             log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
 
@@ -171,7 +172,7 @@ class EtcdAdapter(_ToMembers):
             case ProbeMember():
                 return self._probe(command)
             case ProbeProgress(member=member):
-                self._show_progress(command)
+                self._check_progress(command)
                 token = self._user.token if self._user else ""
                 return ProgressMade(member=member, user_token=token)
             case ListMembers():
@@ -184,7 +185,7 @@ class EtcdAdapter(_ToMembers):
                 )
                 return OutsidersFound(cluster=finder.find(urls))
             case _:
-                self._change(command)
+                self._change_membership(command)
                 return CommandDone(command=command)
 
     def _probe(self, command: ProbeMember) -> MemberProbed:
@@ -196,23 +197,25 @@ class EtcdAdapter(_ToMembers):
             # This comes first, because a starved process is fast just after it has responded.
             delay = response_delay(command.client_url, timeout, gateway.tls_identity)
         health = gateway.probe()
-        fsyncs = self._fsyncs(command, Deadline.of(timeout)) if command.with_fsyncs else None
+        fsyncs = self._read_fsyncs(command, Deadline.of(timeout)) if command.with_fsyncs else None
         return MemberProbed(member=command.member, health=health, fsyncs=fsyncs, delay=delay)
 
-    def _fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
-        """None if they cannot be read in time: they must not fail the probe, or hold it up long."""
+    def _read_fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
+        """Return the member's fsync metrics, or None on an error, which must not fail the probe."""
         try:
             return fsyncs_told_to_all(command.client_url, deadline, self._tls_identity_for(command))
         except GatewayError:
             return None
 
-    def _show_progress(self, command: ProbeProgress) -> None:
-        """Return once a quorum has shown that it serves.  Raises GatewayError and BadUsage."""
-        timeout, prove = self._progress_timeout, _progress_probe()
+    def _check_progress(self, command: ProbeProgress) -> None:
+        """Check that a quorum serves requests.  Raises GatewayError and BadUsage."""
+        timeout = self._progress_timeout
+        prove = _load_prove_progress()
         if command.patient:
             timeout = max(timeout, _ETCD_REQUEST_SECONDS)
-        client_url, tls_identity = command.client_url, self._tls_identity_for(command)
-        nobody = self._anonymous(command, timeout)
+        client_url = command.client_url
+        tls_identity = self._tls_identity_for(command)
+        anonymous = self._anonymous_gateway(command, timeout)
         try:
             if self._user is None:
                 prove(client_url, timeout, "", tls_identity)
@@ -221,19 +224,19 @@ class EtcdAdapter(_ToMembers):
             def prove_as_user(token: str) -> None:
                 prove(client_url, timeout, token, tls_identity)
                 if tls_identity is not None and not token:
-                    # A certificate is enough to propose, and not for the snapshots that executors
-                    # take with this token.
-                    nobody.read_nothing()
+                    # A certificate is enough for the proposal, but executors need a token for
+                    # snapshots.  If this read is denied, the user logs in.
+                    anonymous.read_nothing()
 
-            self._user.speaking(prove_as_user, nobody.authenticate, timeout)
+            self._user.speaking(prove_as_user, anonymous.authenticate, timeout)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            # Nothing can be proposed without a user; that a quorum answers is seen by everybody.
-            nobody.confirm_quorum()
+            # A proposal needs a user, so settle for a read, which proves a quorum without one.
+            anonymous.confirm_quorum()
 
-    def _change(self, command: Command) -> None:
-        """Change who is a member, or who leads.  Raises GatewayError."""
+    def _change_membership(self, command: Command) -> None:
+        """Add, promote or remove a member, or transfer the leadership.  Raises GatewayError."""
         assert isinstance(command, AddLearner | PromoteLearner | RemoveMember | MoveLeader)
         gateway = self._gateway(command, self._change_timeout)
         if isinstance(command, AddLearner):
@@ -247,39 +250,40 @@ class EtcdAdapter(_ToMembers):
 
 
 class _Pool:
-    """A Worker that does at most so many jobs at a time."""
+    """A Worker that runs up to `threads` jobs at once."""
 
     def __init__(self, threads: int) -> None:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix="etcd-probe")
-        self._under_way: set[Future[None]] = set()
+        self._unfinished: set[Future[None]] = set()
 
     def do(self, job: Job) -> None:
         try:
             future = self._pool.submit(job)
         except RuntimeError:
             raise WorkerClosed("closed") from None
-        self._under_way.add(future)
-        future.add_done_callback(self._under_way.discard)
+        self._unfinished.add(future)
+        future.add_done_callback(self._unfinished.discard)
 
     def close(self) -> None:
         self._pool.shutdown(wait=False)
 
     def join(self, seconds: float) -> None:
-        wait(list(self._under_way), timeout=seconds)
+        wait(list(self._unfinished), timeout=seconds)
 
 
-def _progress_probe() -> Callable[[str, float, str, IdentityProvider | None], None]:
-    # Not at the top: with gRPC this is a third of the scheduler's imports, and needed last.
+def _load_prove_progress() -> Callable[[str, float, str, IdentityProvider | None], None]:
+    # Imported late, because gRPC is a third of the scheduler's imports and is needed last.
     from etcdmesos.adapters.etcd.progress import prove_progress
 
     return prove_progress
 
 
-class EtcdMaintenance(_ToMembers):
-    """A CommandPort for what takes etcd long, and for alarms.
+class EtcdMaintenance(_MemberPort):
+    """A CommandPort for defragmentation and alarms.
 
-    One thing after the other, on a thread that nobody waits for: a scheduler may end meanwhile, and
-    etcd goes through with it.  Times in seconds: `patience` is for what etcd has to work for.
+    Commands run one at a time.  The scheduler may exit during one, and etcd still completes it.
+    `defragment_timeout` limits a compaction or a defragmentation, and `timeout` every other call.
+    Both are in seconds.
     """
 
     carries_out = (Defragment, DisarmAlarm, StopWrites, AllowWrites)
@@ -290,7 +294,7 @@ class EtcdMaintenance(_ToMembers):
         post: Post[Event],
         *,
         user: EtcdUser | None = None,
-        patience: float = 1800.0,
+        defragment_timeout: float = 1800.0,
         timeout: float = 10.0,
         tls_identity: IdentityProvider | None = None,
         external_tls_identity: IdentityProvider | None = None,
@@ -298,7 +302,7 @@ class EtcdMaintenance(_ToMembers):
         super().__init__(
             post, OrderedWorker("etcd-maintenance"), user, tls_identity, external_tls_identity
         )
-        self._seconds = patience
+        self._defragment_timeout = defragment_timeout
         self._timeout = timeout
 
     def _carry_out(self, command: Command) -> Event:
@@ -316,23 +320,26 @@ class EtcdMaintenance(_ToMembers):
         return CommandDone(command=command)
 
     def _defragment(self, command: Defragment) -> Defragmented:
-        """Raises GatewayError and BadUsage."""
-        patient = self._gateway(command, self._seconds)
-        quick = self._gateway(command, self._timeout)
+        """Compact if requested, defragment, and return the sizes.
+
+        Raises GatewayError and BadUsage.
+        """
+        long_timeout_gateway = self._gateway(command, self._defragment_timeout)
+        gateway = self._gateway(command, self._timeout)
         if command.revision:
-            patient.compact(command.revision)
+            long_timeout_gateway.compact(command.revision)
         # A compaction never shrinks the file, and clients may enlarge it in the meantime.
-        before = quick.status().db_size
-        patient.defragment()
+        size_before = gateway.status().db_size
+        long_timeout_gateway.defragment()
         return Defragmented(
             member=command.member,
-            before=before,
-            after=quick.status().db_size,
-            quota=quick.quota(),
+            before=size_before,
+            after=gateway.status().db_size,
+            quota=gateway.quota(),
         )
 
 
-class EtcdHashing(_ToMembers):
+class EtcdHashing(_MemberPort):
     """A CommandPort for HashMembers, on a thread of its own."""
 
     carries_out = (HashMembers,)
@@ -353,20 +360,20 @@ class EtcdHashing(_ToMembers):
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, HashMembers)
-        members = {one.member: self._hasher(one, command) for one in command.members}
-        hashes, positions, failures = hash_members(members, command.stall)
+        hashers = {target.member: self._hasher(target, command) for target in command.members}
+        hashes, positions, failures = hash_members(hashers, command.stall)
         return MembersHashed(
             cluster_id=command.cluster_id, hashes=hashes, positions=positions, failures=failures
         )
 
     def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
-        login, tls_identity = (
-            partial(self._with_token, member, command.seconds),
-            self._tls_identity_for(member),
-        )
+        login = partial(self._with_token, member, command.seconds)
+        tls_identity = self._tls_identity_for(member)
         return Hasher(member.client_url, command.seconds, login, command.cluster_id, tls_identity)
 
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         if self._user is None:
             return call("")
-        return self._user.speaking(call, self._anonymous(member, seconds).authenticate, seconds)
+        return self._user.speaking(
+            call, self._anonymous_gateway(member, seconds).authenticate, seconds
+        )

@@ -23,7 +23,7 @@ refuses to keep it (lease.NoLease).  Every other 64-bit number, negative ones to
 """
 
 
-_REFUSED_BY_NETWORK = re.compile(
+_NETWORK_ERROR = re.compile(
     r"connection refused|connection reset|connection timed out|no route to host"
     r"|network is unreachable|socket closed",
     re.IGNORECASE,
@@ -33,12 +33,11 @@ _REFUSED_BY_NETWORK = re.compile(
 def prove_progress(
     client_url: str, timeout: float, token: str = "", tls_identity: IdentityProvider | None = None
 ) -> None:
-    """Return once a quorum has committed a proposal made through this member.
+    """Commit a harmless proposal through this member, to prove that a quorum works.
 
-    The proposal is to revoke NO_LEASE.  That there is no such lease is found out when the committed
-    proposal is applied; key space and revision stay as they are, and space is not needed.
-    `token` is a user's, `timeout` in seconds, `tls_identity` for https://.  Raises GatewayError or
-    BadUsage.
+    The proposal revokes NO_LEASE.  etcd notices that this lease does not exist only when it applies
+    the committed proposal.  It changes neither keys nor the revision, and needs no free space.
+    `token` is a user's token, and `timeout` is in seconds.  Raises GatewayError or BadUsage.
     """
     with client_of_one(client_url, timeout, tls_identity) as client:
         if token:
@@ -48,28 +47,30 @@ def prove_progress(
         except (grpc.RpcError, etcd3.exceptions.Etcd3Exception) as error:
             # etcd3 translates some errors and loses the details: the cause still has them.
             cause = error if isinstance(error, grpc.RpcError) else error.__context__
-            _judge(cause.code(), cause.details() or "", timeout)
+            _raise_unless_committed(cause.code(), cause.details() or "", timeout)
 
 
-def _judge(code: grpc.StatusCode, details: str, timeout: float) -> None:
-    """Return if the revocation was committed; raise GatewayError if not."""
+def _raise_unless_committed(code: grpc.StatusCode, details: str, timeout: float) -> None:
+    """Raise GatewayError unless this gRPC error shows that the revocation was committed."""
     if code is grpc.StatusCode.NOT_FOUND and "lease not found" in details:
         return
     # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.
     if code is grpc.StatusCode.DATA_LOSS and "corrupt cluster" in details:
         return
-    number = code.value[0]
+    code_number = code.value[0]
     if details.startswith("etcdserver:"):
-        raise GatewayError(Outcome.UNKNOWN, " ".join(details.split()), number)
-    # The deadline travels with the call; where its own clock is ahead, 3.4 answers UNKNOWN and 3.5
-    # resets the stream.
-    too_late = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
-    if code in too_late or details == "context deadline exceeded":
+        raise GatewayError(Outcome.UNKNOWN, " ".join(details.split()), code_number)
+    # etcd receives the deadline too.  If it expires there first, 3.4 returns UNKNOWN and 3.5 resets
+    # the stream.
+    timeout_codes = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
+    if code in timeout_codes or details == "context deadline exceeded":
         raise GatewayError(
-            Outcome.UNKNOWN, f"no quorum confirmed the request within {timeout:g} s", number
+            Outcome.UNKNOWN, f"no quorum confirmed the request within {timeout:g} s", code_number
         )
     if code is grpc.StatusCode.UNAVAILABLE:
-        found = _REFUSED_BY_NETWORK.search(details)
-        reason = found[0].lower() if found else " ".join(details.split())[-200:]
-        raise GatewayError(Outcome.UNKNOWN, reason, number)
-    raise GatewayError(Outcome.NOT_ETCD, f"{code.name}: {' '.join(details.split())[:200]}", number)
+        match = _NETWORK_ERROR.search(details)
+        reason = match[0].lower() if match else " ".join(details.split())[-200:]
+        raise GatewayError(Outcome.UNKNOWN, reason, code_number)
+    raise GatewayError(
+        Outcome.NOT_ETCD, f"{code.name}: {' '.join(details.split())[:200]}", code_number
+    )

@@ -1,10 +1,9 @@
-"""A snapshot of a running etcd as a stream of bytes, checked against the hash it ends in.
+"""Streams a snapshot from a running etcd, and verifies the hash at its end.
 
-The executor takes snapshots before a reseed and for backups.  Memory stays constant whatever the
-size.  Where the bytes go, and what becomes of a stream that broke off, is the caller's business;
-nothing is retried here.
+The executor takes snapshots before a reseed and for backups.  Memory use does not depend on the
+size.  The caller stores the bytes and handles an interrupted stream; nothing is retried here.
 
-etcd answers this without quorum too, and under the NOSPACE alarm; a learner of 3.4 refuses it.
+etcd serves a snapshot even without a quorum or under the NOSPACE alarm, but a 3.4 learner does not.
 """
 
 from __future__ import annotations
@@ -27,14 +26,14 @@ _BLOB = 3
 
 
 class SnapshotFailed(EtcdMesosError):
-    """There is no snapshot, or not all of it; the text says why in one line."""
+    """The snapshot is missing, incomplete or damaged.  The message says why, in one line."""
 
 
 class LiveSnapshot:
     """One snapshot, to be used in a `with` and iterated over once.
 
-    The last bytes that the iterator gives are the hash, and it gives them only if it is the right
-    one: whoever has seen its end without an error has a whole and sound snapshot.
+    The iterator yields the trailing hash only after verifying it.  If the iteration ends without an
+    error, the snapshot is complete and intact.
     """
 
     def __init__(
@@ -46,11 +45,11 @@ class LiveSnapshot:
         user_token: str = "",
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`idle_seconds` is how long etcd may send nothing, `seconds` how long all may take."""
+        """`idle_seconds` limits each silence of etcd, and `seconds` the whole transfer."""
         self.size = 0
-        """How many bytes it will be, the hash included; known inside the `with`."""
+        """The size in bytes, including the hash.  It is known inside the `with`."""
         self.sha256 = ""
-        """Of all of it, the hash included, in hex; known once it was iterated to its end."""
+        """The hex SHA-256 of all bytes, including the hash.  It is known after the iteration."""
         self._messages = messages(
             client_url,
             METHOD,
@@ -60,23 +59,23 @@ class LiveSnapshot:
             user_token=user_token,
             tls_identity=tls_identity,
         )
-        self._blobs = self._received()
-        self._first = b""
+        self._blobs = self._read_blobs()
+        self._first_blob = b""
 
     def __enter__(self) -> Self:
-        """Ask for the snapshot and wait for its beginning.
+        """Request the snapshot, and wait for its first block.
 
-        Raises SnapshotFailed, and BadUsage for an address that is none.
+        Raises SnapshotFailed, and BadUsage for an invalid URL.
         """
         try:
-            self._first, remaining = next(self._blobs)
+            self._first_blob, remaining = next(self._blobs)
         except StopIteration:
             raise SnapshotFailed("etcd sent an empty snapshot") from None
         except SnapshotFailed:
-            # What came made no sense, and there may be more of it.
+            # After an invalid message, the connection is still open.
             self._messages.close()
             raise
-        self.size = len(self._first) + remaining + HASH_BYTES
+        self.size = len(self._first_blob) + remaining + HASH_BYTES
         return self
 
     def __exit__(
@@ -89,30 +88,30 @@ class LiveSnapshot:
         self._messages.close()
 
     def __iter__(self) -> Iterator[bytes]:
-        """The snapshot from its first byte to its last.  Raises SnapshotFailed."""
+        """Yield the snapshot's blocks, and verify its size and hash.  Raises SnapshotFailed."""
         computed = hashlib.sha256()
-        held = self._first
-        received = len(held)
+        pending = self._first_blob
+        received_bytes = len(pending)
         for blob, _ in self._blobs:
-            # Held back, because the last of it may be the hash.
-            ready, held = held[:-HASH_BYTES], held[-HASH_BYTES:] + blob
-            received += len(blob)
+            # Hold back the last bytes, because they may be the trailing hash.
+            ready, pending = pending[:-HASH_BYTES], pending[-HASH_BYTES:] + blob
+            received_bytes += len(blob)
             if ready:
                 computed.update(ready)
                 yield ready
-        ready, told = held[:-HASH_BYTES], held[-HASH_BYTES:]
+        ready, trailing_hash = pending[:-HASH_BYTES], pending[-HASH_BYTES:]
         computed.update(ready)
-        if received != self.size:
-            raise SnapshotFailed(f"etcd sent {received} bytes of {self.size}")
-        if told != computed.digest():
+        if received_bytes != self.size:
+            raise SnapshotFailed(f"etcd sent {received_bytes} bytes of {self.size}")
+        if trailing_hash != computed.digest():
             raise SnapshotFailed("the snapshot does not match its integrity hash")
-        computed.update(told)
+        computed.update(trailing_hash)
         self.sha256 = computed.hexdigest()
         yield ready
-        yield told
+        yield trailing_hash
 
-    def _received(self) -> Generator[tuple[bytes, int], None, None]:
-        """Each message's bytes, and how many follow that are not the hash."""
+    def _read_blobs(self) -> Generator[tuple[bytes, int], None, None]:
+        """Yield each message's data, and the number of bytes that remain before the hash."""
         try:
             for message in self._messages:
                 yield _blob_and_remaining(message)
@@ -121,6 +120,6 @@ class LiveSnapshot:
 
 
 def _blob_and_remaining(message: bytes) -> tuple[bytes, int]:
-    """The two fields of a SnapshotResponse that matter.  Raises StreamFailed."""
-    found = Message(message)
-    return found.text(_BLOB), found.number(_REMAINING)
+    """Return the `blob` and `remaining_bytes` of a SnapshotResponse.  Raises StreamFailed."""
+    response = Message(message)
+    return response.text(_BLOB), response.number(_REMAINING)

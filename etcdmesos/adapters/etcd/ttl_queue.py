@@ -14,22 +14,23 @@ from collections.abc import Callable, Mapping, Sequence
 from etcdmesos.backups.changes import Revision, Ttl
 
 MOST_WAITING = 200_000
-"""While so many puts wait, the TTLs for further ones stay unknown."""
+"""While this many puts wait, the TTLs of further puts stay unknown."""
 BATCH = 100
 
 
 class TtlQueue:
-    """May be used from any thread."""
+    """A thread-safe queue of leases whose TTLs are unknown."""
 
-    def __init__(self, take: Callable[[Sequence[Ttl]], None]) -> None:
-        """`take` gets the answers, before their leases leave the queue."""
-        self._take = take
+    def __init__(self, on_ttls: Callable[[Sequence[Ttl]], None]) -> None:
+        """`on_ttls` receives the fetched TTLs, before their leases leave the queue."""
+        self._on_ttls = on_ttls
         self._changed = threading.Condition()
         self._waiting = OrderedDict[int, list[int]]()
-        """By lease: the revisions that use it, oldest first."""
+        """The revisions that use each lease, oldest first, by lease ID."""
         self._count = 0
 
     def add(self, revision: Revision) -> None:
+        """Queue the leases of `revision` that have no TTL yet."""
         with self._changed:
             for lease, ttl in revision.leases:
                 if not ttl and self._count < MOST_WAITING:
@@ -38,28 +39,36 @@ class TtlQueue:
             self._changed.notify_all()
 
     def oldest(self) -> int:
-        """The oldest revision that waits for a TTL; 0 if there is none."""
+        """Return the oldest revision that waits for a TTL, or 0 if there is none."""
         with self._changed:
             return min((revisions[0] for revisions in self._waiting.values()), default=0)
 
     def ask(self, request: Callable[[Sequence[int]], Mapping[int, int]], seconds: float) -> int:
-        """Wait up to `seconds` for leases, request one batch, and return the number of answers.
+        """Wait up to `seconds` for leases, request one batch, and return how many TTLs arrived.
 
-        `request` gives 0 for a lease that is gone.  A lease that it leaves out stays in the queue.
+        `request` returns 0 for a lease that is gone.  A lease that it omits stays in the queue.
         """
         with self._changed:
             if not self._changed.wait_for(lambda: self._waiting, seconds):
                 return 0
             batch = itertools.islice(self._waiting.items(), BATCH)
-            asked = {lease: tuple(revisions) for lease, revisions in batch}
-            for lease in asked:
+            requested = {lease: tuple(revisions) for lease, revisions in batch}
+            for lease in requested:
                 self._waiting.move_to_end(lease)
-        ttls = request(list(asked))
-        self._take([Ttl(n, lease, ttl) for lease, ttl in ttls.items() if ttl for n in asked[lease]])
+        ttls = request(list(requested))
+        self._on_ttls(
+            [
+                Ttl(number, lease, ttl)
+                for lease, ttl in ttls.items()
+                if ttl
+                for number in requested[lease]
+            ]
+        )
         with self._changed:
             for lease in ttls:
                 revisions = self._waiting.pop(lease, [])
-                if newer := [number for number in revisions if number > asked[lease][-1]]:
+                # Puts that arrived during the request need another request.
+                if newer := [number for number in revisions if number > requested[lease][-1]]:
                     self._waiting[lease] = newer
                 self._count -= len(revisions) - len(newer)
         return len(ttls)

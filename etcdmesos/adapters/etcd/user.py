@@ -1,14 +1,14 @@
-"""The user as whom a process asks etcd, and the token that etcd gave it for name and password.
+"""Logs in to etcd with a name and a password, and keeps the token up to date.
 
-Without a quorum etcd gives nobody a token; the last one is good for five minutes after it was last
-used.  A member that has not applied as much as the one that gave it does not refuse a token but
-waits: also one of another cluster, such as a reseed makes.  So whoever has no answer asks for a new
-token the next time.  Members keep tokens in memory alone, so one that has joined or started since
-then refuses the present one, and all of them take the next.
+A login needs a quorum.  A token stays valid for five minutes after its last use.  A member that
+lags behind the token's issuer blocks instead of rejecting it, and so does a member of another
+cluster, for example after a reseed.  So a call without a response drops the token.  Members keep
+tokens only in memory: a member that has joined or restarted since the login rejects the current
+token, but all members accept the next one.
 
-For each login etcd computes a slow hash, which may take a busy one longer than a probe may last.
-So there is one login at a time, and it goes on when nobody waits for it any more; or logins that
-are given up and begun again would keep etcd so busy that none is ever over.
+For each login, etcd computes a slow hash, which on a busy member may take longer than a probe's
+timeout.  So only one login runs at a time, and it continues after its caller has timed out.
+Otherwise, abandoned and repeated logins could keep etcd so busy that none of them finishes.
 """
 
 from __future__ import annotations
@@ -26,103 +26,116 @@ from etcdmesos.etcd.errors import login_may_help
 
 T = TypeVar("T")
 Authenticate = Callable[[str, str], tuple[str, str]]
-"""Gets a token for name and password, "" when users are off, and the id of the cluster."""
+"""A function from name and password to a token and the cluster's ID.
+
+The token is "" if authentication is disabled.
+"""
 
 TOKEN_SECONDS = 240.0
-"""After so long another token is asked for: orders to executors hold the present one, and what
-orders hold must soon be of no use."""
+"""The age at which a token is replaced.
+
+Commands to executors contain the token, so it must expire soon.
+"""
 PAUSE_SECONDS = 5.0
-"""After etcd refused name and password: each attempt costs it a slow hash."""
+"""The pause after etcd has rejected the credentials, because each login costs it a slow hash."""
 
 
 class EtcdUser:
-    """May be used from several threads."""
+    """An etcd user and its current token.  It is thread-safe."""
 
     def __init__(
         self, credentials: Callable[[], tuple[str, str]], known: tuple[str, str] | None = None
     ) -> None:
-        """`credentials` reads name and password, each time anew.  It raises BadUsage; meanwhile
-        those of before count, which are `known` at first: a file may just be replaced, and a pipe
-        can be read only once."""
+        """Create a user whose name and password are read by `credentials` before each login.
+
+        If that raises BadUsage, the previous credentials are used, which are `known` at first.  The
+        file may be in the middle of a replacement, and a pipe can be read only once.
+        """
         self._credentials = credentials
-        self._known = known
-        self._unread = ""
-        """Why there are no newer ones, for who is refused."""
+        self._last_credentials = known
+        self._read_error_suffix = ""
+        """Why the credentials could not be read.  It is appended to the error of a denied call."""
         self._token = ""
         self._cluster_id = ""
-        """Of the cluster that gave it."""
-        self._given_at = 0.0
-        self._refused_by_one = False
-        """Whether a member does not know the present token."""
+        """The ID of the cluster that issued the token."""
+        self._token_issued_at = 0.0
+        self._token_rejected = False
+        """Whether a member has rejected the current token."""
         self._pause_until = 0.0
-        self._refused = GatewayError(Outcome.REFUSED, "")
-        """With which name and password were refused last."""
+        self._login_error = GatewayError(Outcome.REFUSED, "")
+        """The error with which etcd last rejected the credentials."""
         self._lock = threading.Lock()
         self._login: Future[None] = Future()
-        """The last one."""
+        """The latest login, which may be in progress."""
         self._login.set_result(None)
 
     @property
     def token(self) -> str:
-        """The last one; "" while etcd's users are off, or before it was needed."""
+        """The current token, or "" if authentication is disabled or no login was needed yet."""
         return self._token
 
     def meets(self, cluster_id: str) -> None:
-        """A token of another cluster is of no use at this one, which may have taken its place."""
+        """Drop the token if a cluster other than `cluster_id` issued it, as before a reseed."""
         if self._cluster_id != cluster_id:
             self._token = ""
 
-    def is_refused(self, token: str, why: str) -> None:
-        """A member did not take `token`: if it does not know it, the next call asks for another."""
-        given_long_ago = time.monotonic() >= self._given_at + PAUSE_SECONDS
-        if token == self._token and given_long_ago and login_may_help(why, token):
-            self._refused_by_one = True
+    def is_refused(self, token: str, error: str) -> None:
+        """Make the next call log in again, if `error` says that a member does not know `token`."""
+        pause_is_over = time.monotonic() >= self._token_issued_at + PAUSE_SECONDS
+        if token == self._token and pause_is_over and login_may_help(error, token):
+            self._token_rejected = True
 
     def speaking(self, call: Callable[[str], T], authenticate: Authenticate, seconds: float) -> T:
-        """What `call` returns, which is given a token; again with a new one if that is refused, and
-        to be had within `seconds`.
+        """Return `call(token)`.  If access is denied, log in within `seconds` and retry once.
 
-        Raises what both raise, GatewayError among it.
+        Raises whatever `call` and `authenticate` raise, including GatewayError.
         """
         try:
-            old = time.monotonic() >= self._given_at + TOKEN_SECONDS
-            if self._token and (old or self._refused_by_one):
-                self._renew(authenticate, None, seconds)
+            token_is_old = time.monotonic() >= self._token_issued_at + TOKEN_SECONDS
+            if self._token and (token_is_old or self._token_rejected):
+                self._renew_token(authenticate, None, seconds)
             return call(self._token)
-        except GatewayError as refusal:
-            if refusal.outcome is Outcome.UNKNOWN and not refusal.lacks_access:
+        except GatewayError as error:
+            if error.outcome is Outcome.UNKNOWN and not error.lacks_access:
+                # The member may be blocked on a token that it does not know.
                 self._token = ""
-            if not refusal.lacks_access:
+            if not error.lacks_access:
                 raise
             if time.monotonic() < self._pause_until:
-                raise self._refused from refusal
-            self._renew(authenticate, refusal, seconds)
+                raise self._login_error from error
+            self._renew_token(authenticate, error, seconds)
         return call(self._token)
 
-    def _renew(
-        self, authenticate: Authenticate, refusal: GatewayError | None, seconds: float
+    def _renew_token(
+        self, authenticate: Authenticate, access_error: GatewayError | None, seconds: float
     ) -> None:
+        """Read the credentials again, and start a login.
+
+        After an `access_error`, wait up to `seconds` for the login, and raise an error if it fails.
+        Without one, the renewal is only a precaution, and its failure is ignored.
+        """
         try:
-            self._known, self._unread = self._credentials(), ""
+            self._last_credentials = self._credentials()
+            self._read_error_suffix = ""
         except BadUsage as error:
-            self._unread = f"; {error}"
-        if self._known is None:
-            if refusal is None:
-                return  # the present token may do
-            raise GatewayError(Outcome.REFUSED, f"{refusal}{self._unread}")
-        name, password = self._known
-        login = self._begun(lambda: authenticate(name, password))
-        if refusal is None:
-            if self._refused_by_one:
+            self._read_error_suffix = f"; {error}"
+        if self._last_credentials is None:
+            if access_error is None:
+                return  # the current token may still work
+            raise GatewayError(Outcome.REFUSED, f"{access_error}{self._read_error_suffix}")
+        name, password = self._last_credentials
+        login = self._start_or_join_login(lambda: authenticate(name, password))
+        if access_error is None:
+            if self._token_rejected:
                 wait([login], seconds / 2)
-            return  # the present token does meanwhile
+            return  # use the current token until the login finishes
         try:
             login.result(max(0.0, seconds))
         except TimeoutError:
-            raise refusal from None
+            raise access_error from None
 
-    def _begun(self, authenticate: Callable[[], tuple[str, str]]) -> Future[None]:
-        """The login under way, or a new one."""
+    def _start_or_join_login(self, authenticate: Callable[[], tuple[str, str]]) -> Future[None]:
+        """Return the login that is in progress, or start one in a new thread."""
         with self._lock:
             if self._login.done():
                 self._login = Future()
@@ -131,15 +144,20 @@ class EtcdUser:
             return self._login
 
     def _log_in(self, authenticate: Callable[[], tuple[str, str]], login: Future[None]) -> None:
+        """Get a token, and complete the future `login`.  Pause logins after wrong credentials."""
         try:
             self._token, self._cluster_id = authenticate()
-            self._given_at, self._refused_by_one = time.monotonic(), False
+            self._token_issued_at = time.monotonic()
+            self._token_rejected = False
         except Exception as error:
             if isinstance(error, GatewayError) and error.lacks_access:
-                refused = GatewayError(error.outcome, f"{error}{self._unread}", error.code)
-                self._token, self._refused = "", refused
+                login_error = GatewayError(
+                    error.outcome, f"{error}{self._read_error_suffix}", error.code
+                )
+                self._token = ""
+                self._login_error = login_error
                 self._pause_until = time.monotonic() + PAUSE_SECONDS
-                login.set_exception(refused)
+                login.set_exception(login_error)
             else:
                 login.set_exception(error)
         else:

@@ -39,56 +39,59 @@ STALL_SECONDS = 15.0
 """How long the stream may be silent while the member has newer revisions."""
 _START_SECONDS = 5.0
 _LAST_REVISIONS_SECONDS = 0.5
-"""How long a failed look waits for the revisions that have already arrived."""
+"""How long `look` waits after a failure, so that revisions that have arrived are delivered."""
 
 
 class WatchFailed(EtcdMesosError):
-    """The watch has ended or did not start.  A new one may go on from the same revision."""
+    """The watch has ended or did not start.  A new watch can resume from the same revision."""
 
 
 class Watch:
-    """A thread of its own calls `take` with whole, consecutive revisions above `after`.  They have
-    no times and no TTLs.  Another thread asks for the TTLs in `ttls`."""
+    """A watch on all keys, which delivers whole, consecutive revisions above `after`.
+
+    A background thread passes them to `on_revisions`, without times or TTLs.  A second thread
+    fetches the TTLs that are queued in `ttls`.
+    """
 
     def __init__(
         self,
         client_url: str,
         cluster_id: str,
         after: int,
-        take: Callable[[Sequence[Revision]], None],
+        on_revisions: Callable[[Sequence[Revision]], None],
         ttls: TtlQueue | None = None,
         *,
         user: EtcdUser | None = None,
         tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """Returns at once."""
+        """Start the watch without blocking."""
         self._client_url = client_url
-        self._answers = Answers(cluster_id)
+        self._decoder = Answers(cluster_id)
         self._tls_identity = tls_identity
-        self._take = take
+        self._on_revisions = on_revisions
         self._ttls = ttls
         self._after = max(1, after)
         """Revision 1 is the empty database, and has no event."""
-        self._last = self._after
+        self._last_revision = self._after
         """The last revision that has arrived."""
         self._member: WatchedMember | None = None
-        """Set once the stream is established."""
+        """The member's client, or None until the stream is established."""
         self._failure: EtcdMesosError | None = None
         self._started = threading.Event()
         """The stream is established, or has failed."""
         self._ended = threading.Event()
-        self._behind: tuple[int, float] | None = None
+        self._stalled_at: tuple[int, float] | None = None
         """The revision that the stream has stayed at while the member was ahead, and since when."""
         self._closing = Cancellation()
-        self._handing_over = threading.Lock()
+        self._delivery_lock = threading.Lock()
         run = partial(self._run, cluster_id, user)
         threading.Thread(target=run, name="etcd-watch", daemon=True).start()
 
     def look(self) -> tuple[int, Users]:
-        """The member's present revision and users, within about LOOK_SECONDS.  Needs no quorum.
+        """Return the member's current revision and users, within about LOOK_SECONDS.
 
-        Raises RevisionCompacted if the next revision cannot be had, and another EtcdMesosError if
-        the stream or the member has failed.  The watch is of no use after either.
+        This needs no quorum.  Raises RevisionCompacted if the next revision is unavailable, and
+        another EtcdMesosError if the stream or the member has failed.  The watch is then unusable.
         """
         deadline = Deadline.of(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
@@ -106,8 +109,8 @@ class Watch:
         return revision, users
 
     def close(self) -> None:
-        """`take` is not called afterwards."""
-        with self._handing_over:
+        """Stop the watch.  `on_revisions` is not called after this returns."""
+        with self._delivery_lock:
             self._closing.cancel()
 
     def _raise_failure(self) -> None:
@@ -115,19 +118,22 @@ class Watch:
             raise self._failure
 
     def _check_progress(self, revision: int) -> None:
-        last, now = self._last, time.monotonic()
+        """Raise WatchFailed if the stream has been stuck below the member's `revision` too long."""
+        last = self._last_revision
+        now = time.monotonic()
         if revision <= last:
-            self._behind = None
-        elif self._behind is None or self._behind[0] != last:
-            self._behind = last, now
-        elif now - self._behind[1] > STALL_SECONDS:
+            self._stalled_at = None
+        elif self._stalled_at is None or self._stalled_at[0] != last:
+            self._stalled_at = last, now
+        elif now - self._stalled_at[1] > STALL_SECONDS:
             raise WatchFailed(
                 f"the member has not sent revision {last + 1} for {STALL_SECONDS:g} s"
             )
 
     def _run(self, cluster_id: str, user: EtcdUser | None) -> None:
+        """Run the watch in its thread, and save the error that ends it for `look` to raise."""
         try:
-            # Not at the top: gRPC takes long to import.
+            # Imported late, because gRPC is slow to import.
             from etcdmesos.adapters.etcd.watched_member import WatchedMember
 
             member = WatchedMember(self._client_url, cluster_id, user, self._tls_identity)
@@ -136,10 +142,10 @@ class Watch:
         except MessageTooLong:
             limit = f"{MESSAGE_BYTES_MAX // 2**20} MiB"
             self._failure = RevisionCompacted(
-                f"the changes after revision {self._last} exceed {limit}"
+                f"the changes after revision {self._last_revision} exceed {limit}"
             )
         except EtcdMesosError as error:
-            self._failure = _explained(error, has_user=user is not None)
+            self._failure = _with_access_remedy(error, has_user=user is not None)
         except Exception as error:
             if not self._closing.cancelled:
                 log.exception("the watch failed")
@@ -148,21 +154,21 @@ class Watch:
         self._ended.set()
 
     def _follow(self, member: WatchedMember) -> None:
-        """Ends only by raising."""
-        answers, stream = member.with_token(self._open, _START_SECONDS)
+        """Open the stream and deliver its revisions.  This ends only by raising an error."""
+        responses, stream = member.with_token(self._open_stream, _START_SECONDS)
         with contextlib.closing(stream):
             if self._ttls is not None:
-                asking = partial(member.ask_for_ttls, self._ttls)
-                threading.Thread(target=asking, name="etcd-leases", daemon=True).start()
+                fetch_ttls = partial(member.ask_for_ttls, self._ttls)
+                threading.Thread(target=fetch_ttls, name="etcd-leases", daemon=True).start()
             self._member = member
             self._started.set()
             while not self._closing.cancelled:
-                self._hand_over(answers)
-                answers = next(stream)
+                self._deliver(responses)
+                responses = next(stream)
         raise WatchFailed("the watch was closed")
 
-    def _open(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
-        """The first answers and the stream, once etcd has accepted the watch."""
+    def _open_stream(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
+        """Wait until etcd accepts the watch, and return the first responses and the stream."""
         stream = batches(
             self._client_url,
             "/etcdserverpb.Watch/Watch",
@@ -173,39 +179,43 @@ class Watch:
             tls_identity=self._tls_identity,
             cancellation=self._closing,
         )
-        with contextlib.ExitStack() as unless_accepted:
-            unless_accepted.callback(stream.close)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(stream.close)
             try:
-                answers = next(stream)
+                responses = next(stream)
             except StreamFailed as error:
                 if not str(error).startswith(REFUSED):
                     raise
                 raise GatewayError(Outcome.REFUSED, str(error).removeprefix(REFUSED)) from error
-            self._answers.revisions(answers[0])
-            unless_accepted.pop_all()
-        return answers, stream
+            # Decoding raises an error if etcd has rejected the watch.
+            self._decoder.revisions(responses[0])
+            cleanup.pop_all()
+        return responses, stream
 
-    def _hand_over(self, answers: Sequence[bytes]) -> None:
-        """Pass the revisions in `answers` to `take`, also those before a failure."""
-        found = list[Revision]()
+    def _deliver(self, responses: Sequence[bytes]) -> None:
+        """Pass the revisions in `responses` to `on_revisions`, even if an error follows them."""
+        revisions = list[Revision]()
         try:
-            for number, changes, leases in self._consecutive(answers):
+            for number, changes, leases in self._consecutive_revisions(responses):
                 ttls = tuple([(lease, 0) for lease in leases])
-                found.append(Revision(number, 0.0, tuple(changes), ttls))
+                revisions.append(Revision(number, 0.0, tuple(changes), ttls))
         finally:
-            with self._handing_over:
-                if found and not self._closing.cancelled:
-                    self._take(found)
-            self._last += len(found)
+            with self._delivery_lock:
+                if revisions and not self._closing.cancelled:
+                    self._on_revisions(revisions)
+            self._last_revision += len(revisions)
 
-    def _consecutive(self, answers: Sequence[bytes]) -> Iterator[Received]:
-        """etcd never splits a revision between answers."""
-        last = self._last
-        for answer in answers:
-            for revision in self._answers.revisions(answer):
+    def _consecutive_revisions(self, responses: Sequence[bytes]) -> Iterator[Received]:
+        """Yield the new revisions in `responses`.  Raises RevisionCompacted at a gap.
+
+        etcd never splits a revision between responses.
+        """
+        last = self._last_revision
+        for response in responses:
+            for revision in self._decoder.revisions(response):
                 number = revision[0]
                 if number == last == self._after:
-                    continue
+                    continue  # the watch starts at a revision that the caller already has
                 if number != last + 1:
                     raise RevisionCompacted(
                         f"the member sent revision {number} instead of {last + 1}"
@@ -214,7 +224,7 @@ class Watch:
                 yield revision
 
 
-def _explained(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
+def _with_access_remedy(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
     if not (isinstance(error, GatewayError) and error.lacks_access):
         return error
     remedy = "check its password and root role" if has_user else "set -etcd-credentials-file"

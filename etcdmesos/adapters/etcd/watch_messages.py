@@ -1,7 +1,7 @@
-"""The messages of a watch on all keys.
+"""Encodes and decodes the messages of a watch on all keys.
 
-They are decoded here because the executables carry protobuf in pure Python, which takes several
-times as long.  A put's entry is passed on as the bytes that etcd has sent.
+The executables contain only the pure Python protobuf library, which takes several times as long.  A
+put's entry is passed on as the bytes that etcd has sent.
 """
 
 from __future__ import annotations
@@ -22,39 +22,42 @@ _IS_DELETE, _ENTRY, _MOD_REVISION, _LEASE = 1, 2, 3, 6
 
 
 def request_from(revision: int) -> bytes:
-    """The request for all changes from that revision on."""
+    """Encode a WatchRequest for all keys, starting at `revision`."""
     return encoded({_CREATE: encoded({_KEY: b"\0", _RANGE_END: b"\0", _START_REVISION: revision})})
 
 
 class Answers:
-    """Decodes the answers of one cluster."""
+    """Decodes the WatchResponses of one cluster."""
 
     def __init__(self, cluster_id: str) -> None:
         self._header_start = encoded({_CLUSTER_ID: int(cluster_id, 16)})
-        """etcd writes fields in the order of their numbers."""
+        """The first bytes of every header: etcd writes fields in the order of their numbers."""
 
     def revisions(self, message: bytes) -> list[Received]:
-        """Raises RevisionCompacted, GatewayError and StreamFailed."""
-        answer = Message(message)
-        if not answer.text(_HEADER).startswith(self._header_start):
+        """Decode a WatchResponse, and group its events by revision.
+
+        Raises RevisionCompacted, GatewayError and StreamFailed.
+        """
+        response = Message(message)
+        if not response.text(_HEADER).startswith(self._header_start):
             raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
-        if compacted := answer.number(_COMPACT_REVISION):
+        if compacted := response.number(_COMPACT_REVISION):
             raise RevisionCompacted(f"the member has compacted its history to revision {compacted}")
-        if answer.number(_CANCELED):
-            reason = answer.text(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
+        if response.number(_CANCELED):
+            reason = response.text(_CANCEL_REASON).decode(errors="replace").rpartition("desc = ")[2]
             raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
-        found: list[Received] = []
-        for event in map(Message, answer.texts(_EVENTS)):
-            stored = event.text(_ENTRY)
-            entry = Message(stored)
+        revisions: list[Received] = []
+        for event in map(Message, response.texts(_EVENTS)):
+            raw_entry = event.text(_ENTRY)
+            entry = Message(raw_entry)
             number = entry.number(_MOD_REVISION)
-            if not found or found[-1][0] != number:
-                found.append((number, [], set()))
-            _, changes, leases = found[-1]
+            if not revisions or revisions[-1][0] != number:
+                revisions.append((number, [], set()))
+            _, changes, leases = revisions[-1]
             if event.number(_IS_DELETE):
                 changes.append(Change(True, encoded({_KEY: entry.text(_KEY)})))
             else:
-                changes.append(Change(False, stored))
+                changes.append(Change(False, raw_entry))
                 if lease := entry.number(_LEASE):
                     leases.add(lease)
-        return found
+        return revisions

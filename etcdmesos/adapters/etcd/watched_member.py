@@ -1,4 +1,4 @@
-"""What a watch asks its member besides the events: the revision, the users and leases' TTLs.
+"""Reads the revision, the authentication state and the leases' TTLs from a watched member.
 
 The gRPC calls share one connection.  None of them writes to the raft log.
 """
@@ -35,13 +35,13 @@ rpc: Any = etcdrpc
 LEASE_SECONDS = 5.0
 """The timeout of a request for a TTL."""
 _PAUSE_SECONDS = 0.05
-"""After a batch that was not full, so that many puts with one lease share a request."""
+"""The pause after a batch that was not full, so that many puts with one lease share a request."""
 _RETRY_SECONDS = 0.25
 _AUTH_REVISION = re.compile(rb"\netcd_debugging_auth_revision (\d+(?:\.\d+)?(?:e\+\d\d)?)\n")
 
 
 class WatchedMember:
-    """`look` and `ask_for_ttls` may each be used from one thread."""
+    """A gRPC client.  `read_state` and `serve_ttl_queue` may each be used from one thread."""
 
     def __init__(
         self,
@@ -50,69 +50,83 @@ class WatchedMember:
         user: EtcdUser | None,
         tls_identity: IdentityProvider | None,
     ) -> None:
-        """Does not connect yet.  Raises BadUsage."""
+        """Create the client without connecting.  Raises BadUsage."""
         self._client_url = client_url
         self._cluster_id = int(cluster_id, 16)
         self._user = user
         self._tls_identity = tls_identity
         self._client = client_of_one(client_url, LEASE_SECONDS, tls_identity)
         self._has_metrics = False
-        self._may_be_root = tls_identity is not None and _names_a_user(tls_identity().certificate)
-        """Then a call that succeeds without a token does not show that authentication is off."""
+        self._may_be_root = tls_identity is not None and _has_common_name(
+            tls_identity().certificate
+        )
+        """Whether the certificate names a user.
+
+        If so, a call that succeeds without a token does not show that authentication is off.
+        """
         self._closed = threading.Event()
-        self._users: tuple[int, Users] | None = None
-        """The applied index before they were last read, and the users."""
+        self._cached_users: tuple[int, Users] | None = None
+        """The applied index just before the users were last read, and those users."""
 
     def close(self) -> None:
         self._closed.set()
         self._client.close()
 
-    def _check(self, answer: Any) -> None:
-        """Raises GatewayError if the answer is from another cluster."""
-        if answer.header.cluster_id != self._cluster_id:
+    def _check_cluster_id(self, response: Any) -> None:
+        """Raise GatewayError if the response comes from another cluster."""
+        if response.header.cluster_id != self._cluster_id:
             raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
 
     def with_token(self, call: Callable[[str], T], seconds: float) -> T:
-        """What `call` returns for the user's token.  Raises GatewayError."""
+        """Return `call(token)` with the user's token, or "" without a user.
+
+        Raises GatewayError.
+        """
         if self._user is None:
             return call("")
         anonymous = GrpcGateway(self._client_url, seconds, None, self._tls_identity)
         return self._user.speaking(call, anonymous.authenticate, seconds)
 
     def look(self, deadline: Deadline) -> tuple[int, Users]:
-        """The revision and the users.  Uses no token, as a login needs a quorum.
+        """Return the member's revision and its authentication state.  Raises GatewayError.
 
-        Raises GatewayError.
+        This uses no token, because a login needs a quorum.
         """
         try:
-            answer = _call(self._client.maintenancestub.Status, rpc.StatusRequest(), deadline)
+            response = _call(self._client.maintenancestub.Status, rpc.StatusRequest(), deadline)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
-            # Newer versions tell the status to users only.  An empty transaction needs none.
-            answer = _call(self._client.kvstub.Txn, rpc.TxnRequest(), deadline)
-            self._check(answer)
-            return answer.header.revision, Users(self._auth_revision(deadline), enabled=True)
-        self._check(answer)
+            # In newer versions, Status needs a user.  An empty transaction does not.
+            response = _call(self._client.kvstub.Txn, rpc.TxnRequest(), deadline)
+            self._check_cluster_id(response)
+            return response.header.revision, Users(self._auth_revision(deadline), enabled=True)
+        self._check_cluster_id(response)
         # etcd replies to a client before it raises the applied index, so compare the commit index.
-        if self._users is None or self._users[0] != answer.raftIndex:
-            self._users = answer.raftAppliedIndex, self._read_users(deadline)
-        return answer.header.revision, self._users[1]
+        if self._cached_users is None or self._cached_users[0] != response.raftIndex:
+            self._cached_users = response.raftAppliedIndex, self._read_users(deadline)
+        return response.header.revision, self._cached_users[1]
 
     def _read_users(self, deadline: Deadline) -> Users:
-        refused, revision = self._needs_user(deadline), self._auth_revision(deadline)
-        if refused or not self._may_be_root:
-            return Users(revision, refused)
+        """Return the auth revision, and whether authentication is enabled (None if unknown)."""
+        denied = self._needs_user(deadline)
+        revision = self._auth_revision(deadline)
+        if denied or not self._may_be_root:
+            return Users(revision, denied)
         if not revision:
             return Users(revision, None)
-        # Disabling raises the revision, so etcd has to log only one failed login for each.
+        # Only a trial login can tell now, and etcd logs its failure.  Disabling authentication
+        # raises the auth revision, so one login per revision is enough.
         enabled = Users(revision, enabled=True)
-        if self._users is not None and self._users[1] == enabled:
+        if self._cached_users is not None and self._cached_users[1] == enabled:
             return enabled
-        return Users(revision, self._takes_logins(deadline))
+        return Users(revision, self._auth_enabled_by_login(deadline))
 
     def _auth_revision(self, deadline: Deadline) -> int:
-        """0 if unknown.  With --listen-client-http-urls, the client URL has no /metrics."""
+        """Return the auth revision from /metrics, or 0 if it is unknown.
+
+        With --listen-client-http-urls, the client URL has no /metrics.
+        """
         try:
             metrics = ask(
                 self._client_url, "/metrics", deadline, tls_identity=self._tls_identity
@@ -121,12 +135,15 @@ class WatchedMember:
             if self._has_metrics or error.outcome is Outcome.UNREACHABLE:
                 raise
             return 0
-        found = _AUTH_REVISION.search(metrics)
-        self._has_metrics = found is not None
-        return max(1, int(float(found[1]))) if found else 0
+        match = _AUTH_REVISION.search(metrics)
+        self._has_metrics = match is not None
+        return max(1, int(float(match[1]))) if match else 0
 
-    def _takes_logins(self, deadline: Deadline) -> bool | None:
-        """Tries a login without a name.  None if there is no answer, as without a quorum."""
+    def _auth_enabled_by_login(self, deadline: Deadline) -> bool | None:
+        """Return whether authentication is enabled, by trying a login without a name.
+
+        Returns None if the login fails for another reason, such as a lost quorum.
+        """
         login = rpc.AuthStub(self._client.channel).Authenticate
         try:
             _call(login, rpc.AuthenticateRequest(), deadline)
@@ -136,55 +153,68 @@ class WatchedMember:
         return True
 
     def _needs_user(self, deadline: Deadline) -> bool:
-        """Asks for the hash of a revision that does not exist: etcd checks the user first, and logs
-        neither refusal.  AuthStatus goes through raft, and a refused read is logged as an error."""
+        """Return whether etcd denies a call that has no token.
+
+        This requests the hash of a future revision: etcd checks the user first, and logs neither
+        error.  AuthStatus would go through raft, and a denied read would be logged as an error.
+        """
         request = rpc.HashKVRequest(revision=FUTURE_REVISION)
         try:
             _call(self._client.maintenancestub.HashKV, request, deadline)
         except GatewayError as error:
-            if error.lacks_access or "not found" in str(error):  # the certificate's user
+            # Etcd reports "not found" if the certificate names an unknown user.
+            if error.lacks_access or "not found" in str(error):
                 return True
             if "future revision" not in str(error):
                 raise
         return False
 
     def ask_for_ttls(self, queue: TtlQueue) -> None:
-        """Answer `queue` until this is closed."""
+        """Fetch the TTLs that `queue` waits for, until this client is closed."""
         while not self._closed.is_set():
             if 0 < queue.ask(self._lease_ttls, _RETRY_SECONDS) < BATCH:
                 self._closed.wait(_PAUSE_SECONDS)
 
     def _lease_ttls(self, leases: Sequence[int]) -> dict[int, int]:
-        """The granted TTL by unsigned ID.  It is 0 if the lease is gone, and is left out if no
-        answer came in time."""
+        """Return the granted TTLs by unsigned lease ID.
+
+        The TTL of a lease that no longer exists is 0.  A lease whose request failed is left out.
+        """
         # gRPC raises ValueError once the channel is closed.
         with contextlib.suppress(EtcdMesosError, ValueError):
-            if ttls := self.with_token(partial(self._ask_ttls, leases), LEASE_SECONDS):
+            if ttls := self.with_token(partial(self._request_ttls, leases), LEASE_SECONDS):
                 return ttls
         self._closed.wait(_RETRY_SECONDS)
         return {}
 
-    def _ask_ttls(self, leases: Sequence[int], token: str) -> dict[int, int]:
-        """Those that the leader answers.  Raises GatewayError only if another token may help, since
-        the user would drop its token after a timeout."""
-        begin = self._client.leasestub.LeaseTimeToLive.future
+    def _request_ttls(self, leases: Sequence[int], token: str) -> dict[int, int]:
+        """Request the TTLs in parallel, and return those that arrive.
+
+        Raises GatewayError only for denied access or a wrong cluster.  A timeout is not raised,
+        because EtcdUser would then drop its token.
+        """
+        start_request = self._client.leasestub.LeaseTimeToLive.future
         metadata = (("token", token),) if token else ()
-        signed = (int.from_bytes(one.to_bytes(8), signed=True) for one in leases)
+        signed_ids = (int.from_bytes(lease_id.to_bytes(8), signed=True) for lease_id in leases)
         calls = [
-            begin(rpc.LeaseTimeToLiveRequest(ID=one), LEASE_SECONDS, metadata) for one in signed
+            start_request(rpc.LeaseTimeToLiveRequest(ID=lease_id), LEASE_SECONDS, metadata)
+            for lease_id in signed_ids
         ]
         ttls = {}
         for lease, call in zip(leases, calls, strict=True):
             if call.exception() is None:
-                self._check(call.result())
+                self._check_cluster_id(call.result())
                 ttls[lease] = max(0, call.result().grantedTTL)
             elif is_access_denied(call.details() or ""):
                 raise GatewayError(Outcome.REFUSED, call.details())
         return ttls
 
 
-def _names_a_user(certificate: bytes) -> bool:
-    """`common_name` of an identity misses a certificate that is for clients only."""
+def _has_common_name(certificate: bytes) -> bool:
+    """Return whether `certificate` has a common name, which etcd treats as a user name.
+
+    `identity.common_name` would miss a certificate that is for clients only.
+    """
     if not certificate:
         return False
     subject = x509.load_pem_x509_certificate(certificate).subject
@@ -192,12 +222,12 @@ def _names_a_user(certificate: bytes) -> bool:
 
 
 def _call(method: Any, request: Any, deadline: Deadline) -> Any:
-    """Raises GatewayError."""
+    """Call the gRPC stub `method` within `deadline`, and raise its errors as GatewayError."""
     try:
         return method(request, deadline.until - time.monotonic())
     except grpc.RpcError as error:
-        late = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
-        reason = f"no answer within {deadline.seconds:g} s" if late else error.details()
+        timed_out = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        reason = f"no answer within {deadline.seconds:g} s" if timed_out else error.details()
         raise GatewayError(Outcome.UNKNOWN, " ".join((reason or "no answer").split())) from error
     except ValueError as error:  # gRPC's error for a closed channel
         raise GatewayError(Outcome.UNREACHABLE, "the connection was closed") from error

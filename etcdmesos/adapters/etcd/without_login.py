@@ -55,25 +55,27 @@ _CLIENT_URLS = "--advertise-client-urls"
 def health_without_login(
     client_url: str,
     deadline: Deadline,
-    refusal: GatewayError,
+    access_error: GatewayError,
     tls_identity: IdentityProvider | None = None,
     *,
     blocked: bool = False,
 ) -> MemberHealth:
-    """Read what Status would report, but only the first alarm.  Raises `refusal` on a failure.
+    """Read what Status would report, but only the first alarm.  Raises `access_error` on failure.
 
     Only the alarm needs the member's database.  It is skipped if that is known to be `blocked`.
     """
     try:
-        variables = _variables(client_url, deadline, tls_identity)
+        variables = _read_debug_vars(client_url, deadline, tls_identity)
         raft = variables["raft.status"]
         # The member is alive, so allow it more time.  It must not seem dead because it is slow.
         deadline = Deadline.of(deadline.seconds)
-        listing = members_at(_option(variables["cmdline"], _PEER_URLS)[0], deadline, tls_identity)
-        metrics, version = _metrics(
+        listing = members_at(
+            _option_values(variables["cmdline"], _PEER_URLS)[0], deadline, tls_identity
+        )
+        metrics, version = _parse_metrics(
             ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
         )
-        member_id, leader = _id(raft["id"]), _id(raft["lead"])
+        member_id, leader = _padded_id(raft["id"]), _padded_id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
         alarms = None if blocked or defragmenting else _alarms(client_url, deadline, tls_identity)
         entry = listing.by_id(member_id)
@@ -94,39 +96,45 @@ def health_without_login(
             database_blocked=alarms is None and not defragmenting,
         )
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise refusal from error
+        raise access_error from error
 
 
 def list_told_to_all(
     client_url: str,
     deadline: Deadline,
-    refusal: GatewayError,
+    access_error: GatewayError,
     tls_identity: IdentityProvider | None = None,
 ) -> MemberList:
-    """The list as this member has applied it.  Raises `refusal`, with which the list was refused,
-    when it is not told."""
+    """Read the member list from the peer URL, after etcd has denied the MemberList call.
+
+    The list is local to this member, so it may be stale.  Raises `access_error` if this fails too.
+    """
     try:
-        [peer_url, *_] = _option(
-            _variables(client_url, deadline, tls_identity)["cmdline"], _PEER_URLS
+        [peer_url, *_] = _option_values(
+            _read_debug_vars(client_url, deadline, tls_identity)["cmdline"], _PEER_URLS
         )
         listing = members_at(peer_url, deadline, tls_identity)
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError) as error:
-        raise refusal from error
-    return MemberList(cluster_id=listing.cluster_id, members=listing.members, refusal=str(refusal))
+        raise access_error from error
+    return MemberList(
+        cluster_id=listing.cluster_id, members=listing.members, refusal=str(access_error)
+    )
 
 
 def voter_told_to_all(
     client_url: str,
     deadline: Deadline,
-    refusal: GatewayError,
+    access_error: GatewayError,
     tls_identity: IdentityProvider | None = None,
 ) -> MemberList:
-    """The list with this member alone in it, which is a voter.  Raises `refusal`, with which the
-    whole list was refused, when that is not told, or it is a learner."""
+    """Return a list with only this voter, after etcd has denied the MemberList call.
+
+    Raises `access_error` if this fails too, or if the member is a learner.
+    """
     try:
-        # A transaction of nothing needs no user; a learner refuses it.
+        # An empty transaction needs no user, and a learner rejects it.
         headers = {"Content-Type": "application/json"}
-        answer = ask(
+        response = ask(
             client_url,
             "/v3/kv/txn",
             deadline,
@@ -134,102 +142,110 @@ def voter_told_to_all(
             headers=headers,
             tls_identity=tls_identity,
         )
-        header = json.loads(answer.body)["header"]
-        command_line = _variables(client_url, deadline, tls_identity)["cmdline"]
-        itself = ListedMember(
+        header = json.loads(response.body)["header"]
+        command_line = _read_debug_vars(client_url, deadline, tls_identity)["cmdline"]
+        own_entry = ListedMember(
             id=f"{int(header['member_id']):016x}",
-            name=_option(command_line, "--name")[0],
-            peer_urls=tuple(_option(command_line, _PEER_URLS)),
-            client_urls=tuple(_option(command_line, _CLIENT_URLS)),
+            name=_option_values(command_line, "--name")[0],
+            peer_urls=tuple(_option_values(command_line, _PEER_URLS)),
+            client_urls=tuple(_option_values(command_line, _CLIENT_URLS)),
             learner=False,
         )
         cluster_id = f"{int(header['cluster_id']):016x}"
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError) as error:
-        raise refusal from error
-    return MemberList(cluster_id=cluster_id, members=(itself,), refusal=str(refusal), whole=False)
+        raise access_error from error
+    return MemberList(
+        cluster_id=cluster_id, members=(own_entry,), refusal=str(access_error), whole=False
+    )
 
 
 def keys_told_to_all(
     client_url: str,
     deadline: Deadline,
-    refusal: GatewayError,
+    access_error: GatewayError,
     tls_identity: IdentityProvider | None = None,
 ) -> int:
-    """How many keys there are.  Raises `refusal`, with which counting was refused, when that is not
-    told."""
+    """Read the number of keys from /metrics, after etcd has denied a range request.
+
+    Raises `access_error` if this fails too.
+    """
     try:
-        metrics, _ = _metrics(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
+        metrics, _ = _parse_metrics(
+            ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+        )
         return metrics["etcd_debugging_mvcc_keys_total"]
     except (GatewayError, ValueError, KeyError) as error:
-        raise refusal from error
+        raise access_error from error
 
 
 def quota_told_to_all(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> int:
-    """The size in bytes at which this member refuses writes; 0 if it does not say.
-
-    Raises GatewayError.
-    """
-    metrics, _ = _metrics(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
+    """Return the database quota in bytes, or 0 if /metrics lacks it.  Raises GatewayError."""
+    metrics, _ = _parse_metrics(
+        ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+    )
     return metrics.get("etcd_server_quota_backend_bytes", 0)
 
 
 def v2_told_to_all(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> V2Api:
-    """Whether this member serves the v2 API, and keys in it.  Raises GatewayError."""
-    answer = ask(client_url, "/v2/keys/", deadline, tls_identity=tls_identity)
-    if answer.status == 404:
+    """Return whether the member's v2 API is off, empty or in use.  Raises GatewayError."""
+    response = ask(client_url, "/v2/keys/", deadline, tls_identity=tls_identity)
+    if response.status == 404:
         return V2Api.OFF
-    if answer.status in (401, 403):
-        return V2Api.IN_USE  # it has users of its own
+    if response.status in (401, 403):
+        return V2Api.IN_USE  # the v2 API has its own users
     try:
-        return V2Api.IN_USE if json.loads(answer.body)["node"].get("nodes") else V2Api.EMPTY
+        return V2Api.IN_USE if json.loads(response.body)["node"].get("nodes") else V2Api.EMPTY
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {answer.status}") from error
+        raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {response.status}") from error
 
 
 def fsyncs_told_to_all(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Fsyncs:
-    """The fsyncs of this member's log since its start.  Raises GatewayError."""
-    found = dict(
+    """Return the count and total time of the WAL fsyncs since etcd started.
+
+    Raises GatewayError.
+    """
+    totals = dict(
         _FSYNCS.findall(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
     )
-    if found.keys() != {b"sum", b"count"}:
+    if totals.keys() != {b"sum", b"count"}:
         raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
-    return Fsyncs(count=int(float(found[b"count"])), seconds=float(found[b"sum"]))
+    return Fsyncs(count=int(float(totals[b"count"])), seconds=float(totals[b"sum"]))
 
 
 def options_told_to_all(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Mapping[str, str]:
-    """What this etcd was given on its command line, by name.
+    """Return the options on the member's command line, by name without the leading dashes.
 
-    Raises GatewayError, and ValueError or KeyError when it does not tell.
+    Raises GatewayError, and ValueError or KeyError if /debug/vars has no command line.
     """
-    words = " ".join(_variables(client_url, deadline, tls_identity)["cmdline"][1:])
-    pairs = re.findall(r"(?:^|\s)--?([a-z][a-z0-9-]*)(?:[= ]([^\s-]\S*))?", words)
+    command_line = " ".join(_read_debug_vars(client_url, deadline, tls_identity)["cmdline"][1:])
+    pairs = re.findall(r"(?:^|\s)--?([a-z][a-z0-9-]*)(?:[= ]([^\s-]\S*))?", command_line)
     return {name: value or "true" for name, value in pairs}
 
 
 def members_at(
     peer_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> MemberList:
-    """Whom the member with this peer URL lists, as it has applied it; also without quorum.
+    """Read a member's local member list from its peer URL.  This needs no quorum.
 
-    Raises GatewayError, BadUsage, and ValueError when what answers is no etcd.
+    Raises GatewayError, BadUsage, and ValueError if the server is not etcd.
     """
-    answer = ask(peer_url, "/members", deadline, tls_identity=tls_identity)
-    if answer.status != 200:
-        raise ValueError(f"answered {answer.status}")
+    response = ask(peer_url, "/members", deadline, tls_identity=tls_identity)
+    if response.status != 200:
+        raise ValueError(f"answered {response.status}")
     try:
-        members = [_listed(entry) for entry in json.loads(answer.body)]
+        members = [_parse_member(entry) for entry in json.loads(response.body)]
     except (KeyError, TypeError) as error:
         raise ValueError(f"not a list of members: {error!r}") from error
     return MemberList(
-        cluster_id=answer.headers.get("x-etcd-cluster-id", "").rjust(16, "0"),
+        cluster_id=response.headers.get("x-etcd-cluster-id", "").rjust(16, "0"),
         members=tuple(sorted(members, key=lambda member: member.id)),
     )
 
@@ -240,38 +256,38 @@ def _alarms(
     """Return the cluster's first alarm, without its member; or None if the database is blocked."""
     try:
         # A serializable check needs no quorum.
-        answer = ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity)
+        response = ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity)
     except GatewayError:
         if time.monotonic() < deadline.until:
             raise
         return None
-    found = _ALARM.fullmatch(str(json.loads(answer.body).get("reason", "")))
-    return (Alarm(member_id=UNKNOWN_MEMBER_ID, kind=found[1]),) if found else ()
+    match = _ALARM.fullmatch(str(json.loads(response.body).get("reason", "")))
+    return (Alarm(member_id=UNKNOWN_MEMBER_ID, kind=match[1]),) if match else ()
 
 
-def _variables(
+def _read_debug_vars(
     client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
 ) -> Mapping[str, Any]:
-    said: Mapping[str, Any] = json.loads(
+    variables: Mapping[str, Any] = json.loads(
         ask(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
     )
-    return said
+    return variables
 
 
-def _option(command_line: Sequence[str], name: str) -> Sequence[str]:
-    """What this etcd was given as that, a list; written with `=` or a space."""
+def _option_values(command_line: Sequence[str], name: str) -> Sequence[str]:
+    """Return the comma-separated values of the option `name`, which follow `=` or a space."""
     words = " ".join(command_line).replace("=", " ").split()
     return words[words.index(name) + 1].split(",")
 
 
-def _metrics(text: bytes) -> tuple[Mapping[str, int], str]:
-    """Those that are wanted, and etcd's version."""
-    found = list(_METRIC.finditer(text.decode()))
-    version = "".join(one["version"] or "" for one in found)
-    return {one[1]: int(float(one[3])) for one in found}, version
+def _parse_metrics(text: bytes) -> tuple[Mapping[str, int], str]:
+    """Return the values of the metrics that `_METRIC` selects, by name, and etcd's version."""
+    matches = list(_METRIC.finditer(text.decode()))
+    version = "".join(match["version"] or "" for match in matches)
+    return {match[1]: int(float(match[3])) for match in matches}, version
 
 
-def _listed(entry: Mapping[str, Any]) -> ListedMember:
+def _parse_member(entry: Mapping[str, Any]) -> ListedMember:
     return ListedMember(
         id=f"{int(entry['id']):016x}",
         name=str(entry.get("name", "")),
@@ -281,6 +297,6 @@ def _listed(entry: Mapping[str, Any]) -> ListedMember:
     )
 
 
-def _id(hexadecimal: str) -> str:
-    """raft's state writes ids without their leading zeros."""
+def _padded_id(hexadecimal: str) -> str:
+    """Restore the leading zeros that raft's status omits from an ID."""
     return hexadecimal.rjust(16, "0")

@@ -16,7 +16,10 @@ _USUAL_PAGE_SIZE = 4096
 
 
 def last_transaction(descriptor: int) -> bbolt.Meta:
-    """Like bbolt, it skips a meta page that is half written.  Raises NotReadable and OSError."""
+    """Return the newer of the two meta pages.  Like bbolt, skip one that is half written.
+
+    Raises NotReadable and OSError.
+    """
 
     def meta_at(offset: int) -> bbolt.Meta:
         return bbolt.read_meta(os.pread(descriptor, bbolt.META_BYTES, offset))
@@ -33,9 +36,9 @@ def last_transaction(descriptor: int) -> bbolt.Meta:
 
 
 class Reader:
-    """The last committed transaction.  All methods raise NotReadable and OSError.
+    """Reads a file as of its last committed transaction.  A missing bucket counts as empty.
 
-    A bucket that does not exist is empty.
+    All methods raise NotReadable and OSError.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -44,9 +47,9 @@ class Reader:
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
             raise bbolt.damaged_file_error("it is truncated")
         self._buckets = {
-            name: (at + value_at, value)
-            for at, leaf in self._leaves_below(self.meta.root)
-            for name, value, value_at in bbolt.elements(leaf)
+            name: (offset + value_offset, value)
+            for offset, leaf in self._leaves_below(self.meta.root)
+            for name, value, value_offset in bbolt.elements(leaf)
         }
 
     @property
@@ -55,59 +58,67 @@ class Reader:
         return frozenset(self._buckets)
 
     def entries(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Each name and value, in the order of the names."""
+        """Return the names and values in `bucket`, sorted by name."""
         return ((name, value) for name, value, _ in self.placed_entries(bucket))
 
     def placed_entries(self, bucket: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-        """Like `entries`, with the value's offset in the file."""
-        before = b""
-        for at, leaf in self.leaves(bucket):
-            for name, value, value_at in bbolt.elements(leaf):
-                if name <= before:
+        """Yield each name and value in `bucket`, with the value's offset in the file."""
+        previous_name = b""
+        for offset, leaf in self.leaves(bucket):
+            for name, value, value_offset in bbolt.elements(leaf):
+                if name <= previous_name:
                     raise bbolt.damaged_file_error("its entries are out of order")
-                before = name
-                yield name, value, at + value_at
+                previous_name = name
+                yield name, value, offset + value_offset
 
     def leaves(self, bucket: bytes, *, backwards: bool = False) -> Iterator[tuple[int, bytes]]:
-        """Each leaf that is not empty, after its offset in the file."""
+        """Yield the file offset and the bytes of each leaf page of `bucket` that is not empty."""
         if bucket not in self._buckets:
             return
-        at, value = self._buckets[bucket]
+        offset, value = self._buckets[bucket]
         if len(value) >= bbolt.BUCKET.size and (root := bbolt.BUCKET.unpack_from(value)[0]):
             yield from self._leaves_below(root, backwards)
             return
+        # A small bucket has no root page: its only leaf follows the bucket's header.
         inline = value[bbolt.BUCKET.size :]
         _, kind, count, _ = bbolt.PAGE.unpack_from(inline.ljust(bbolt.PAGE.size, b"\0"))
         if kind != bbolt.IS_LEAF or len(inline) < bbolt.PAGE.size:
             raise bbolt.damaged_file_error("a bucket is invalid")
         if count:
-            yield at + bbolt.BUCKET.size, inline
+            yield offset + bbolt.BUCKET.size, inline
 
-    def read(self, at: int, size: int) -> bytes:
-        """So many bytes from this offset."""
-        found = os.pread(self._descriptor, size, at)
-        if len(found) != size:
+    def read(self, offset: int, size: int) -> bytes:
+        """Read exactly `size` bytes at `offset`."""
+        data = os.pread(self._descriptor, size, offset)
+        if len(data) != size:
             raise bbolt.damaged_file_error("it is truncated")
-        return found
+        return data
 
     def _leaves_below(self, root: int, backwards: bool = False) -> Iterator[tuple[int, bytes]]:
+        """Walk the tree below the page `root`, and yield each nonempty leaf's offset and bytes."""
         _, page_size, _, pages = self.meta
-        waiting, unread = [root], pages
-        while waiting:
-            number = waiting.pop()
+        stack = [root]
+        page_budget = pages  # stops the walk if a damaged file has a cycle
+        while stack:
+            number = stack.pop()
             if not bbolt.META_PAGES <= number < pages:
                 raise bbolt.damaged_file_error("a page is missing")
             page = self.read(number * page_size, page_size)
             own_number, kind, count, overflow = bbolt.PAGE.unpack_from(page)
-            unread -= 1 + overflow
-            known = kind == bbolt.IS_LEAF or (kind == bbolt.IS_BRANCH and count)
-            if own_number != number or not known or number + overflow >= pages or unread < 0:
+            page_budget -= 1 + overflow
+            valid_kind = kind == bbolt.IS_LEAF or (kind == bbolt.IS_BRANCH and count)
+            if (
+                own_number != number
+                or not valid_kind
+                or number + overflow >= pages
+                or page_budget < 0
+            ):
                 raise bbolt.damaged_file_error(f"page {number} is invalid")
             if overflow:
                 page = self.read(number * page_size, (1 + overflow) * page_size)
             if kind == bbolt.IS_BRANCH:
-                waiting += bbolt.children(page)[:: 1 if backwards else -1]
-                if len(waiting) > bbolt.MAX_TREE_DEPTH * page_size // bbolt.BRANCH.size:
+                stack += bbolt.children(page)[:: 1 if backwards else -1]
+                if len(stack) > bbolt.MAX_TREE_DEPTH * page_size // bbolt.BRANCH.size:
                     raise bbolt.damaged_file_error("its tree is too deep")
             elif count:
                 yield number * page_size, page

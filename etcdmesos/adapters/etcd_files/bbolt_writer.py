@@ -14,11 +14,11 @@ _LEAF_BYTES = 32 * 1024
 """New leaves span several pages, which wastes less space on values of a few KiB.  bbolt splits a
 leaf when it changes it."""
 _CHILDREN_MIN = 2
-"""bbolt panics when it deletes below a branch with fewer."""
+"""bbolt panics when it deletes below a branch with fewer children than this."""
 
 
 class Writer:
-    """A new file.  Its methods raise OSError."""
+    """Writes a new bbolt file.  All methods raise OSError."""
 
     def __init__(self, file: BinaryIO, page_size: int) -> None:
         self.page_size = page_size
@@ -53,8 +53,10 @@ class Writer:
 
     def add_page(self, kind: int, count: int, body: bytes) -> int:
         """Append a page, with as many overflow pages as it needs, and return its number."""
-        number, size = self._pages, bbolt.PAGE.size + len(body)
-        overflow, padding = (size - 1) // self.page_size, -size % self.page_size
+        number = self._pages
+        size = bbolt.PAGE.size + len(body)
+        overflow = (size - 1) // self.page_size
+        padding = -size % self.page_size
         self._file.write(bbolt.PAGE.pack(number, kind, count, overflow) + body + bytes(padding))
         self._pages += 1 + overflow
         return number
@@ -67,8 +69,8 @@ class Tree:
         self._writer = writer
         self._flags = flags
         self._levels: list[list[tuple[bytes, int]]] = []
-        """From the leaves up: the first name and the number of each page without a parent yet."""
-        self._fitting = 0
+        """The first name and number of each page that has no parent yet, by level (0 is leaves)."""
+        self._children_per_branch = 0
         """How many children a branch gets.  A branch with longer names than the first overflows."""
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
@@ -79,18 +81,18 @@ class Tree:
 
     def extend(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         """Add names and values, in new leaves."""
-        held: list[bytes] = []
-        free = whole = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
-        element = bbolt.LEAF.size
+        names_and_values: list[bytes] = []
+        free = capacity = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
+        header_size = bbolt.LEAF.size
         for entry in entries:
-            size = element + len(entry[0]) + len(entry[1])
-            if size > free and held:
-                self._write_leaf(held)
-                held, free = [], whole
-            held += entry
+            size = header_size + len(entry[0]) + len(entry[1])
+            if size > free and names_and_values:
+                self._write_leaf(names_and_values)
+                names_and_values, free = [], capacity
+            names_and_values += entry
             free -= size
-        if held:
-            self._write_leaf(held)
+        if names_and_values:
+            self._write_leaf(names_and_values)
 
     def finish(self) -> int:
         """Write the remaining branches, and return the root page."""
@@ -102,23 +104,30 @@ class Tree:
             level += 1
         return self._levels[level][0][1]
 
-    def _write_leaf(self, parts: list[bytes]) -> None:
-        body = bbolt.leaf_body(parts, self._flags)
-        self._link(0, parts[0], self._writer.add_page(bbolt.IS_LEAF, len(parts) // 2, body))
+    def _write_leaf(self, names_and_values: list[bytes]) -> None:
+        body = bbolt.leaf_body(names_and_values, self._flags)
+        self._link(
+            0,
+            names_and_values[0],
+            self._writer.add_page(bbolt.IS_LEAF, len(names_and_values) // 2, body),
+        )
 
     def _link(self, level: int, first_name: bytes, page: int) -> None:
+        """Queue `page` for a parent, and write a branch once its `level` has enough pages."""
         if level == len(self._levels):
             self._levels.append([])
             space = self._writer.page_size - bbolt.PAGE.size
-            self._fitting = max(_CHILDREN_MIN, space // (bbolt.BRANCH.size + len(first_name) + 1))
+            self._children_per_branch = max(
+                _CHILDREN_MIN, space // (bbolt.BRANCH.size + len(first_name) + 1)
+            )
         waiting = self._levels[level]
         waiting.append((first_name, page))
         # Some children are held back, so that the last branch of the level has enough.
-        if len(waiting) >= self._fitting + _CHILDREN_MIN:
-            self._write_branch(level, self._fitting)
+        if len(waiting) >= self._children_per_branch + _CHILDREN_MIN:
+            self._write_branch(level, self._children_per_branch)
 
     def _write_branch(self, level: int, count: int) -> None:
-        below = self._levels[level][:count]
+        children = self._levels[level][:count]
         del self._levels[level][:count]
-        page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(below))
-        self._link(level + 1, below[0][0], page)
+        page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(children))
+        self._link(level + 1, children[0][0], page)

@@ -1,6 +1,6 @@
-"""What a snapshot of etcd holds, read from its file: neither an etcd nor a user is needed for it.
+"""Reads the keys in an etcd snapshot from its file, without a running etcd or a login.
 
-A snapshot is etcd's database.  Only what is asked for is read into memory.
+A snapshot is etcd's database.  Only the requested parts are read into memory.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Database(AbstractContextManager["Database"]):
     """A snapshot's file.  Used by one thread, in a `with`."""
 
     def __init__(self, path: Path) -> None:
-        """Raises NotReadable, and OSError."""
+        """Open the snapshot at `path`.  Raises NotReadable and OSError."""
         self._file = path.open("rb", buffering=0)
         try:
             self.reader = Reader(self._file.fileno())
@@ -38,9 +38,12 @@ class Database(AbstractContextManager["Database"]):
         self._file.close()
 
     def newest(self, prefix: bytes) -> Iterator[Entry]:
-        """The keys below `prefix` as they were last, in their order.  Raises NotReadable."""
+        """Yield the latest version of each key below `prefix`, in key order.
+
+        Raises NotReadable.
+        """
         for _, value in live_entries(self.reader, self.facts.revision, prefix, by_key=True):
-            # Restored with raised revisions, etcd has an entry without a key.
+            # A restore that bumps the revision leaves an entry without a key.
             if (entry := entry_in(value)).key:
                 yield entry
 
@@ -48,33 +51,37 @@ class Database(AbstractContextManager["Database"]):
 def live_entries(
     reader: Reader, revision: int, prefix: bytes = b"", *, by_key: bool = False
 ) -> Iterator[tuple[bytes, bytes]]:
-    """The name and value of the last entry of each key below `prefix` that exists at `revision`.
+    """Yield the name and value of the last entry of each key below `prefix` at `revision`.
 
-    They come in the order of their names, or of their keys.  Raises NotReadable and OSError.
+    Deleted keys are left out.  Entries are sorted by name, which is revision order, or by key with
+    `by_key`.  Raises NotReadable and OSError.
     """
 
     def changes() -> Iterator[tuple[bytes, bytes, int, int]]:
         end = buckets.first_name(revision + 1)
-        for name, value, at in reader.placed_entries(buckets.KEYS):
+        for name, value, offset in reader.placed_entries(buckets.KEYS):
             if name >= end:
                 return
             if (key := key_in(value)).startswith(prefix):
-                yield key, name, at, len(value)
+                yield key, name, offset, len(value)
 
     with scratch_table("newest (key BLOB PRIMARY KEY, name, at, size)") as index:
         index.executemany("REPLACE INTO newest VALUES (?, ?, ?, ?)", changes())
-        for name, at, size in index.execute(
+        for name, offset, size in index.execute(
             "SELECT name, at, size FROM newest ORDER BY key"
             if by_key
             else "SELECT name, at, size FROM newest ORDER BY name"
         ):
             if not buckets.is_delete(name):
-                yield name, reader.read(at, size)
+                yield name, reader.read(offset, size)
 
 
 @contextmanager
 def scratch_table(definition: str) -> Iterator[sqlite3.Connection]:
-    """A table in a temporary file of SQLite's, for what may not fit in memory.  Raises OSError."""
+    """Yield a temporary SQLite database with one table, for data too large for memory.
+
+    Raises OSError.
+    """
     try:
         with closing(sqlite3.connect("", isolation_level=None)) as connection:
             connection.execute(f"CREATE TABLE {definition} WITHOUT ROWID")
@@ -85,7 +92,7 @@ def scratch_table(definition: str) -> Iterator[sqlite3.Connection]:
 
 
 def entry_in(key_value: bytes) -> Entry:
-    """Raises NotReadable."""
+    """Decode etcd's KeyValue message.  Raises NotReadable."""
     try:
         fields = Message(key_value)
     except StreamFailed:
@@ -100,11 +107,11 @@ def entry_in(key_value: bytes) -> Entry:
 
 
 def key_in(key_value: bytes) -> bytes:
-    """The key alone, which comes first; b"" if there is none."""
+    """Decode only the key of a KeyValue, which is its first field.  Returns b"" if it has none."""
     if not key_value or key_value[0] != _KEY << 3 | 2:
         return b""
     try:
-        size, at = varint(key_value, 1)
+        size, offset = varint(key_value, 1)
     except IndexError:
         raise bbolt.damaged_file_error("a key cannot be read") from None
-    return key_value[at : at + size]
+    return key_value[offset : offset + size]

@@ -14,19 +14,20 @@ class Facts(NamedTuple):
 
     revision: int
     compacted: int
-    """0 if it was never compacted.  A compaction counts as soon as it is scheduled."""
+    """The revision of the last compaction, or 0.  It counts as soon as it is scheduled."""
     users: Users
 
 
 def facts_in(reader: Reader) -> Facts:
-    """Raises NotReadable and OSError."""
+    """Read the revision, the compaction and the auth state.  Raises NotReadable and OSError."""
     if buckets.KEYS not in reader.buckets:
         raise bbolt.NotReadable("the file has no etcd v3 keys")
     compactions = (buckets.SCHEDULED_COMPACTION, buckets.FINISHED_COMPACTION)
-    meta, auth = dict(reader.entries(buckets.META)), dict(reader.entries(buckets.AUTH))
+    meta = dict(reader.entries(buckets.META))
+    auth = dict(reader.entries(buckets.AUTH))
     compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
-    last = next(reader.leaves(buckets.KEYS, backwards=True), None)
-    newest = buckets.revision_in(bbolt.first_and_last_name(last[1])[1]) if last else 0
+    last_leaf = next(reader.leaves(buckets.KEYS, backwards=True), None)
+    newest = buckets.revision_in(bbolt.first_and_last_name(last_leaf[1])[1]) if last_leaf else 0
     users = Users(
         revision=max(1, int.from_bytes(auth.get(buckets.AUTH_REVISION, b"")[:8], "big")),
         enabled=auth.get(buckets.AUTH_ENABLED) == b"\1",

@@ -20,28 +20,31 @@ from etcdmesos.etcd import bbolt, buckets
 def after_overlap(
     snapshot: Path, revisions: Iterator[Revision], last: int
 ) -> tuple[int, Iterator[Revision]]:
-    """The newest revision of `snapshot` that `revisions` do not contradict, and those that follow
-    it.  They are consecutive, and end with `last`.
+    """Return the newest revision of `snapshot` that the log does not contradict, and the log's
+    rest.
 
-    Raises MissingRevision, NotReadable and OSError.
+    `revisions` come from the change log, are consecutive, and end with `last`.  Raises
+    MissingRevision, NotReadable and OSError.
     """
     with Database(snapshot) as database:
-        facts, own, seen = database.facts, None, 0
+        facts = database.facts
+        snapshot_changes = None
+        number = 0
         for revision in revisions:
-            seen = revision.number
-            if seen > facts.revision:
+            number = revision.number
+            if number > facts.revision:
                 return facts.revision, chain([revision], revisions)
-            if seen > facts.compacted:
-                own = own or _changes_from(database.reader, seen)
-                if next(own, None) != revision.changes:
-                    return seen - 1, chain([revision], revisions)
-    if seen < last <= facts.revision:
+            if number > facts.compacted:
+                snapshot_changes = snapshot_changes or _changes_from(database.reader, number)
+                if next(snapshot_changes, None) != revision.changes:
+                    return number - 1, chain([revision], revisions)
+    if number < last <= facts.revision:
         raise MissingRevision(last)
     return facts.revision, revisions
 
 
 def _changes_from(reader: Reader, first: int) -> Iterator[tuple[Change, ...]]:
-    """The changes of each revision, beginning with `first`."""
+    """Yield the changes of each revision, beginning with `first`."""
     start = buckets.first_name(first)
     leaves = (
         leaf

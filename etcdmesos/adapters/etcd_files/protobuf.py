@@ -19,49 +19,52 @@ class Message:
     """The fields of one message, by their numbers in rpc.proto."""
 
     def __init__(self, data: bytes) -> None:
-        """Raises StreamFailed."""
+        """Decode `data`.  Raises StreamFailed if it is malformed."""
         self._numbers: dict[int, int] = {}
         self._texts: dict[int, list[bytes]] = {}
-        at, size = 0, len(data)
+        offset = 0
+        size = len(data)
         try:
-            while at < size:
-                key, value = data[at], data[at + 1]
-                if (key | value) < 0x80:
-                    at += 2
-                elif key < 0x80:
-                    value, at = varint(data, at + 1)
+            while offset < size:
+                tag, value = data[offset], data[offset + 1]
+                if (tag | value) < 0x80:  # fast path: both varints have one byte
+                    offset += 2
+                elif tag < 0x80:
+                    value, offset = varint(data, offset + 1)
                 else:
-                    key, at = varint(data, at)
-                    value, at = varint(data, at)
-                if key & 7 == 0:
-                    self._numbers[key >> 3] = value
-                elif key & 7 == 2 and at + value <= size:
-                    self._texts.setdefault(key >> 3, []).append(data[at : at + value])
-                    at += value
+                    tag, offset = varint(data, offset)
+                    value, offset = varint(data, offset)
+                # The tag's low three bits are the wire type: 0 is a number, and 2 is a byte string
+                # whose length is `value`.  The other bits are the field number.
+                if tag & 7 == 0:
+                    self._numbers[tag >> 3] = value
+                elif tag & 7 == 2 and offset + value <= size:
+                    self._texts.setdefault(tag >> 3, []).append(data[offset : offset + value])
+                    offset += value
                 else:
                     raise IndexError
         except IndexError:
             raise StreamFailed("not an etcd response") from None
 
     def number(self, field: int) -> int:
-        """As an unsigned number; 0 if it is missing."""
+        """Return an integer field as an unsigned number, or 0 if it is missing."""
         return self._numbers.get(field, 0)
 
     def text(self, field: int) -> bytes:
-        """Empty if it is missing."""
+        """Return the bytes of a string, bytes or message field, or b"" if it is missing."""
         return self._texts.get(field, [b""])[-1]
 
     def texts(self, field: int) -> Sequence[bytes]:
-        """All values of a repeated field."""
+        """Return the bytes of each value of a repeated field."""
         return self._texts.get(field, ())
 
     def parts(self, field: int) -> list[Message]:
-        """The messages in a repeated field."""
+        """Decode the messages in a repeated field."""
         return [Message(data) for data in self.texts(field)]
 
 
 def encoded(fields: Mapping[int, int | bytes]) -> bytes:
-    """A message with these fields; no number is negative."""
+    """Encode a message from its values by field number.  No value may be negative."""
     return b"".join(
         _as_varint(field << 3 | 2) + _as_varint(len(value)) + value
         if isinstance(value, bytes)
@@ -78,12 +81,12 @@ def _as_varint(number: int) -> bytes:
     )
 
 
-def varint(message: bytes | mmap, at: int) -> tuple[int, int]:
-    """The number there and where it ends.  Raises IndexError."""
+def varint(message: bytes | mmap, offset: int) -> tuple[int, int]:
+    """Decode the varint at `offset`, and return it with the offset after it.  Raises IndexError."""
     number = shift = 0
     while True:
-        byte = message[at]
+        byte = message[offset]
         number |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
+        offset, shift = offset + 1, shift + 7
         if byte < 0x80:
-            return number, at
+            return number, offset

@@ -48,11 +48,11 @@ class Written(NamedTuple):
     revision: int
     size: int
     sha256: str
-    """Of the whole file with its trailing hash, in hex."""
+    """The hex SHA-256 of the whole file, including its trailing hash."""
     compacted: bool
     """Whether its history was left out to save space."""
     guessed_ttls: Mapping[int, int] = {}
-    """The seconds of each lease that has a key, and whose TTL was unknown."""
+    """The guessed TTL in seconds, by lease ID, of each lease with keys whose TTL was unknown."""
 
 
 class Compacted(EtcdMesosError):
@@ -72,7 +72,7 @@ class MissingRevision(EtcdMesosError):
 
 
 def facts_of(path: Path) -> Facts:
-    """Reads a few pages, and does not verify the hash.  Raises NotReadable and OSError."""
+    """Read a snapshot's Facts without verifying its hash.  Raises NotReadable and OSError."""
     with Database(path) as database:
         return database.facts
 
@@ -105,18 +105,19 @@ def rewrite(
         raise ValueError("a snapshot cannot be rewritten in place")
     try:
         with ExitStack() as stack:
-            opened = Database if verified else _verified
-            database = stack.enter_context(opened(source))
-            users = stack.enter_context(opened(users_from)) if users_from else database
+            open_database = Database if verified else _open_verified
+            database = stack.enter_context(open_database(source))
+            users = stack.enter_context(open_database(users_from)) if users_from else database
             if 0 < until < database.facts.compacted:
                 raise Compacted(until, database.facts.compacted)
-            file = stack.enter_context(_create(to))
-            revision, size, guessed = _write(
+            file = stack.enter_context(_create_file(to))
+            revision, size, guessed = _write_with_history(
                 file, database, users.reader, revisions, until, keep, emptied
             )
             if compacted := 0 < room < size + HASH_BYTES:
-                whole, file = Reader(file.fileno()), stack.enter_context(_create(to))
-                size = _write_compacted(file, whole, revision)
+                uncompacted = Reader(file.fileno())
+                file = stack.enter_context(_create_file(to))
+                size = _write_compacted(file, uncompacted, revision)
             return Written(
                 revision, size + HASH_BYTES, _append_hash(file, size), compacted, guessed
             )
@@ -131,15 +132,15 @@ def remove_leased(source: Path, to: Path) -> Written:
     A client whose lease survived would believe that it still has its lock.  Raises NotReadable and
     OSError.
     """
-    with _verified(source) as database, _create(to) as file:
+    with _open_verified(source) as database, _create_file(to) as file:
         revision = database.facts.revision
         emptied = {buckets.LEASES, *buckets_from(Origin.NOWHERE)}
         size = _write_compacted(file, database.reader, revision, emptied)
         return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted=True)
 
 
-def _create(path: Path) -> BinaryIO:
-    """A new file in place of the old one, which stays readable for those who have it open."""
+def _create_file(path: Path) -> BinaryIO:
+    """Replace `path` with an empty private file.  Open descriptors can still read the old one."""
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
     return open(descriptor, "wb", buffering=_BLOCK_BYTES)
@@ -148,10 +149,11 @@ def _create(path: Path) -> BinaryIO:
 # The trailing hash
 
 
-def _verified(path: Path) -> Database:
-    """Without this check, a damaged snapshot would get a new and valid hash."""
+def _open_verified(path: Path) -> Database:
+    """Open a snapshot after checking its hash, so that a damaged one never gets a new valid
+    hash."""
     with path.open("rb", buffering=0) as file:
-        Reader(file.fileno())  # says so if the file is no snapshot at all
+        Reader(file.fileno())  # gives a clearer error if the file is not a snapshot at all
         size = os.fstat(file.fileno()).st_size - HASH_BYTES
         if _hash_of(file.fileno(), size).digest() != os.pread(file.fileno(), HASH_BYTES, size):
             raise bbolt.damaged_file_error("its integrity hash is missing or wrong")
@@ -159,7 +161,7 @@ def _verified(path: Path) -> Database:
 
 
 def _append_hash(file: BinaryIO, size: int) -> str:
-    """Returns the SHA-256 of the whole file."""
+    """Append the hash of the first `size` bytes, and return the hex SHA-256 of the whole file."""
     computed = _hash_of(file.fileno(), size)
     file.seek(size)
     file.write(computed.digest())
@@ -170,15 +172,15 @@ def _append_hash(file: BinaryIO, size: int) -> str:
 
 def _hash_of(descriptor: int, size: int) -> hashlib._Hash:
     computed = hashlib.sha256()
-    for at in range(0, size, _BLOCK_BYTES):
-        computed.update(os.pread(descriptor, min(_BLOCK_BYTES, size - at), at))
+    for offset in range(0, size, _BLOCK_BYTES):
+        computed.update(os.pread(descriptor, min(_BLOCK_BYTES, size - offset), offset))
     return computed
 
 
 # With all history
 
 
-def _write(
+def _write_with_history(
     file: BinaryIO,
     database: Database,
     users: Reader,
@@ -187,7 +189,10 @@ def _write(
     keep: int,
     emptied: Collection[bytes],
 ) -> tuple[int, int, dict[int, int]]:
-    """Returns the revision, the size and the guessed TTLs."""
+    """Write the history of `database`, followed by `revisions`.  See `rewrite` for the arguments.
+
+    Returns the final revision, the size in bytes and the guessed TTLs.
+    """
     source, facts = database.reader, database.facts
     writer = Writer(file, source.meta.page_size)
     keys = Tree(writer)
@@ -225,7 +230,8 @@ def _write(
 
 def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
     """Copy the entries up to `revision`.  Returns the revision of the last one, or 0."""
-    end, newest = buckets.first_name(revision + 1), b""
+    end = buckets.first_name(revision + 1)
+    newest = b""
     for _, leaf in source.leaves(buckets.KEYS):
         first, last = bbolt.first_and_last_name(leaf)
         if not newest < first <= last:
@@ -252,24 +258,25 @@ class _Leases:
 
     def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
         self._table = table
-        self._ttls: dict[int, int] = {}
+        self._unflushed_ttls: dict[int, int] = {}
         self.doubtful_keys: dict[int, int] = {}
-        """By the hash of each key that was last put with an unknown TTL: its lease."""
+        """The lease of each key that was last put with an unknown TTL, by the key's hash."""
         self._unknown: set[int] = set()
         """The leases whose TTL was unknown at their last put."""
         table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
 
     def follow(self, changes: Iterable[Change], ttls: Mapping[int, int]) -> None:
-        """Take the changes of a revision, and the TTLs of its leases."""
+        """Record the TTLs of a revision's leases, and track which keys have an unknown TTL (0)."""
         for lease, ttl in ttls.items():
             if ttl:
                 self._unknown.discard(lease)
                 self._add(lease, ttl)
-        complete = all(ttls.values())
-        for _, entry in changes if self.doubtful_keys or not complete else ():
+        all_ttls_known = all(ttls.values())
+        # Skip decoding the changes if no TTL is unknown, which is the usual case.
+        for _, entry in changes if self.doubtful_keys or not all_ttls_known else ():
             key = key_in(entry)
             self.doubtful_keys.pop(hash(key), None)
-            if not complete and ttls.get(lease := entry_in(entry).lease) == 0:
+            if not all_ttls_known and ttls.get(lease := entry_in(entry).lease) == 0:
                 self.add_unknown(key, lease)
 
     def add_unknown(self, key: bytes, lease: int) -> None:
@@ -278,13 +285,16 @@ class _Leases:
         self._add(lease, 0)
 
     def guessed(self) -> dict[int, int]:
-        """A former TTL is a guess too, because the ID may have been granted again."""
-        self._store()
+        """Return the TTL assumed for each lease that still has keys but no known TTL.
+
+        A former TTL is a guess too, because the ID may have been granted again.
+        """
+        self._flush()
         leases = self._unknown.intersection(self.doubtful_keys.values())
         return {lease: self.stored_ttl(lease) for lease in sorted(leases)}
 
     def stored_ttl(self, lease: int) -> int:
-        """0 if the table lacks that lease."""
+        """Return the TTL of `lease` in the table, or 0 if it is missing."""
         name = buckets.NUMBER.pack(lease)
         row = self._table.execute("SELECT value FROM leases WHERE name = ?", (name,)).fetchone()
         try:
@@ -293,18 +303,19 @@ class _Leases:
             raise bbolt.damaged_file_error("a lease cannot be read") from None
 
     def _add(self, lease: int, ttl: int) -> None:
-        """The last known TTL counts; 0 is unknown."""
-        if ttl or lease not in self._ttls:
-            self._ttls[lease] = ttl
-            if len(self._ttls) >= _LEASES_IN_MEMORY:
-                self._store()
+        """Buffer the TTL of `lease`.  An unknown TTL (0) never replaces a known one."""
+        if ttl or lease not in self._unflushed_ttls:
+            self._unflushed_ttls[lease] = ttl
+            if len(self._unflushed_ttls) >= _LEASES_IN_MEMORY:
+                self._flush()
 
     def entries(self) -> Iterator[tuple[bytes, bytes]]:
-        self._store()
+        self._flush()
         return self._table.execute("SELECT name, value FROM leases ORDER BY name")
 
-    def _store(self) -> None:
-        for lease, ttl in self._ttls.items():
+    def _flush(self) -> None:
+        """Move the buffered TTLs to the table.  A guess never replaces a stored TTL."""
+        for lease, ttl in self._unflushed_ttls.items():
             value = encoded({_LEASE_ID: lease, _LEASE_TTL: ttl or UNKNOWN_TTL})
             self._table.execute(
                 "REPLACE INTO leases VALUES (?, ?)"
@@ -312,18 +323,22 @@ class _Leases:
                 else "INSERT OR IGNORE INTO leases VALUES (?, ?)",
                 (buckets.NUMBER.pack(lease), value),
             )
-        self._ttls.clear()
+        self._unflushed_ttls.clear()
 
 
 class _Log:
-    """Turns revisions into entries."""
+    """Converts revisions of the change log into entries of etcd's key bucket."""
 
     def __init__(self, revision: int, leases: _Leases) -> None:
         self.revision = revision
-        """The last one so far."""
+        """The last revision that has been converted."""
         self._leases = leases
 
     def entries(self, revisions: Iterable[Revision], until: int) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the entries of the new `revisions`, up to `until`.
+
+        Raises MissingRevision at a gap.
+        """
         pack, separator = buckets.NAME.pack, buckets.SEPARATOR
         for number, _, changes, leases in revisions:
             if number <= self.revision:
@@ -346,30 +361,40 @@ class _Log:
 def _write_compacted(
     file: BinaryIO, source: Reader, revision: int, emptied: Collection[bytes] = ()
 ) -> int:
-    """Keep each key's last entry, and all of the last revision, from which a watch may start.
-    If the leases are `emptied`, their keys are left out.  Returns the size."""
+    """Write `source` compacted at `revision`, and return the size in bytes.
+
+    This keeps each key's last entry, and all entries of `revision`, from which a watch may start.
+    If the leases are `emptied`, their keys are left out.
+    """
     writer = Writer(file, source.meta.page_size)
-    mark = buckets.first_name(revision)
+    last_revision_start = buckets.first_name(revision)
     keys = Tree(writer)
     entries = chain(
-        takewhile(lambda entry: entry[0] < mark, live_entries(source, revision)),
-        (entry for entry in source.entries(buckets.KEYS) if entry[0] >= mark),
+        takewhile(lambda entry: entry[0] < last_revision_start, live_entries(source, revision)),
+        (entry for entry in source.entries(buckets.KEYS) if entry[0] >= last_revision_start),
     )
-    keys.extend(_unleased(entries, mark) if buckets.LEASES in emptied else entries)
+    keys.extend(
+        _without_leased_keys(entries, last_revision_start) if buckets.LEASES in emptied else entries
+    )
     writer.add_bucket(buckets.KEYS, keys)
     meta = dict(source.entries(buckets.META))
-    meta[buckets.SCHEDULED_COMPACTION] = meta[buckets.FINISHED_COMPACTION] = mark
+    meta[buckets.SCHEDULED_COMPACTION] = meta[buckets.FINISHED_COMPACTION] = last_revision_start
     writer.add_entries(buckets.META, sorted(meta.items()))
     _copy_buckets(source, writer, source.buckets - {buckets.KEYS, buckets.META}, emptied)
     return writer.finish()
 
 
-def _unleased(entries: Iterable[tuple[bytes, bytes]], mark: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """`entries` without leased keys.  From `mark` on those become deletions, because the restore
-    tool takes the snapshot's revision from its last entry."""
+def _without_leased_keys(
+    entries: Iterable[tuple[bytes, bytes]], last_revision_start: bytes
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield `entries` without leased keys.
+
+    In the last revision, those become deletions instead, because the restore tool takes the
+    snapshot's revision from its last entry.
+    """
     for name, value in entries:
         entry = entry_in(value)
         if not entry.lease:
             yield name, value
-        elif name >= mark:
+        elif name >= last_revision_start:
             yield name + buckets.DELETED, encoded({_KEY: entry.key})

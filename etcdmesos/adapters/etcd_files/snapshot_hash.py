@@ -9,37 +9,37 @@ from __future__ import annotations
 import hashlib
 
 HASH_BYTES = hashlib.sha256().digest_size
-"""How much of a snapshot's end is the SHA-256 of all before it."""
+"""The size of the SHA-256 at the end of a snapshot."""
 
 
 class SnapshotHash:
-    """Takes a snapshot's blocks from first to last; then knows what it was."""
+    """Computes a snapshot's size and hash from its blocks, and verifies its trailing hash."""
 
     def __init__(self) -> None:
         self.size = 0
-        """Bytes taken so far."""
-        self._before = hashlib.sha256()
-        self._last = b""
+        """The number of bytes so far."""
+        self._body_hash = hashlib.sha256()
+        self._tail = b""
 
     def take(self, block: bytes) -> None:
-        """The next bytes."""
+        """Add the snapshot's next block."""
         self.size += len(block)
-        # Held back, because the last of it may be the hash.
-        self._before.update(self._last[: max(0, len(self._last) + len(block) - HASH_BYTES)])
+        # Keep the last HASH_BYTES out of the body's hash, because they may be the trailing hash.
+        self._body_hash.update(self._tail[: max(0, len(self._tail) + len(block) - HASH_BYTES)])
         if len(block) >= HASH_BYTES:
-            self._before.update(memoryview(block)[:-HASH_BYTES])
-            self._last = block[-HASH_BYTES:]
+            self._body_hash.update(memoryview(block)[:-HASH_BYTES])
+            self._tail = block[-HASH_BYTES:]
         else:
-            self._last = (self._last + block)[-HASH_BYTES:]
+            self._tail = (self._tail + block)[-HASH_BYTES:]
 
     @property
     def sound(self) -> bool:
-        """Whether what was taken ends in the hash of what precedes it."""
-        return self.size > HASH_BYTES and self._last == self._before.digest()
+        """Whether the bytes so far end with the hash of everything before it."""
+        return self.size > HASH_BYTES and self._tail == self._body_hash.digest()
 
     @property
     def sha256(self) -> str:
-        """Of all that was taken, in hex."""
-        whole = self._before.copy()
-        whole.update(self._last)
+        """The hex SHA-256 of all bytes so far, including the trailing hash."""
+        whole = self._body_hash.copy()
+        whole.update(self._tail)
         return whole.hexdigest()

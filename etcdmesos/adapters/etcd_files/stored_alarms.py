@@ -16,12 +16,12 @@ _KINDS = {1: "NOSPACE", 2: "CORRUPT"}
 _INLINE_LEAF = (
     buckets.ALARMS + bbolt.BUCKET.pack(0, 0) + bbolt.PAGE.pack(0, bbolt.IS_LEAF, 0, 0)[:10]
 )
-"""How etcd stores so small a bucket.  The number of its entries follows."""
+"""The start of the alarm bucket, which is small enough to be inline.  Its entry count follows."""
 _NOT_EMPTY = re.compile(re.escape(_INLINE_LEAF) + rb"[^\0]")
 
 
 def alarms_in(reader: Reader) -> tuple[Alarm, ...]:
-    """Raises NotReadable and OSError."""
+    """Return the alarms that are stored in the database.  Raises NotReadable and OSError."""
     try:
         stored = [Message(name) for name, _ in reader.entries(buckets.ALARMS)]
     except StreamFailed:
@@ -33,11 +33,14 @@ def alarms_in(reader: Reader) -> tuple[Alarm, ...]:
 
 
 def noticing_alarms(blocks: Iterable[bytes], notice: Callable[[], None]) -> Iterator[bytes]:
-    """Pass on a snapshot from etcd, and call `notice` if it may have an alarm.  This needs no file,
-    but also finds a disarmed alarm on a free page."""
-    end, size = b"", len(_INLINE_LEAF)
+    """Yield a snapshot's `blocks` unchanged, and call `notice` if they may contain an alarm.
+
+    This byte search needs no file, but it also finds a disarmed alarm on a free page.
+    """
+    tail = b""  # kept because a match may span two blocks
+    overlap = len(_INLINE_LEAF)
     for block in blocks:
-        if _NOT_EMPTY.search(end + block[:size]) or _NOT_EMPTY.search(block):
+        if _NOT_EMPTY.search(tail + block[:overlap]) or _NOT_EMPTY.search(block):
             notice()
-        end = (end + block[-size:])[-size:]
+        tail = (tail + block[-overlap:])[-overlap:]
         yield block

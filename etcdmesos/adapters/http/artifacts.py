@@ -1,4 +1,4 @@
-"""What agents and executors fetch from a scheduler: programs, and the backup that is restored.
+"""Serves programs to agents, and the backup that is being restored to an executor.
 
 The executor and etcd's binaries are served to the agents' fetchers by content:
 
@@ -8,7 +8,7 @@ What is served under a hash never changes: each file is copied at the start into
 temporary file and hashed on the way, so an operator may replace it, or write over it, at any time.
 The fetcher caches by URL; because the URL holds the hash, no agent runs an outdated binary.
 
-Anybody who reaches the port can read these, so they hold no secret.  A backup does: see `Relay`.
+Programs need no authentication, so they must hold no secret.  A backup does: see `Relay`.
 """
 
 from __future__ import annotations
@@ -52,8 +52,9 @@ _CHUNK_BYTES = 1024 * 1024
 """Measured: 3 clients x 27 MB in 0.09 s, where starlette's FileResponse (64 KiB) takes 0.29 s."""
 _COPY_BYTES = 4 * 1024 * 1024
 """Large, because each step of a copy may wait 5 ms for Python's global lock during imports."""
-_FETCHERS = Patience(request=10.0, stall=60.0)
-"""A fetch that is cut is a member that fails: agents may be far away, or busy, for a moment."""
+_FETCHER_TIMEOUTS = Patience(request=10.0, stall=60.0)
+"""These are generous, because an aborted fetch fails a member, and agents may be distant or
+busy."""
 
 
 @frozen(kw_only=True)
@@ -64,11 +65,11 @@ class _Artifact:
 
 
 class ArtifactServer:
-    """Serves `files`, name to path, on host:port; port 0 takes a free one.
+    """Serves `files`, a map from name to path, on host:port.  Port 0 picks a free port.
 
-    The constructor copies and hashes (about 0.05 s for 25 MB) into the temporary folder (TMPDIR).
-    Raises BadUsage for a file that can't be read or is no executable, and Unavailable where its
-    copy has no room, with its path.
+    The constructor copies them to TMPDIR and hashes them, which takes about 0.05 s for 25 MB.  It
+    raises BadUsage for a file that is unreadable or not executable, and Unavailable if the copy
+    fails.
     """
 
     def __init__(
@@ -80,39 +81,42 @@ class ArtifactServer:
         advertised_port: int = 0,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        """`routes` are what else agents may fetch here; they come first.  Agents reach us at
-        `advertised_port`; 0 for the one listened on.  With `tls` the port also speaks HTTPS."""
+        """Serve the extra `routes` too, which take precedence over the files.
+
+        URLs contain `advertised_port`, or the bound port if that is 0.  With `tls`, the port also
+        accepts HTTPS.
+        """
         self._advertised_port = advertised_port
-        self._artifacts = _take_copies(files)
+        self._artifacts = _copy_artifacts(files)
         route = Route("/{path:path}", self._answer, methods=["GET", "HEAD"])
         app = Starlette(routes=[*routes, route])
-        self._server = HttpServer(app, host, port, patience=_FETCHERS, optional_tls=tls)
+        self._server = HttpServer(app, host, port, patience=_FETCHER_TIMEOUTS, optional_tls=tls)
 
     @property
     def port(self) -> int:
-        """The port listened on; before `start()` the one asked for."""
+        """The bound port, or the requested one before `start()`."""
         return self._server.port
 
     def start(self) -> None:
-        """Return once requests are answered.  Raises BadUsage if the address can't be had."""
+        """Start serving.  Raises BadUsage or Unavailable if the address cannot be bound."""
         self._server.start()
 
     def close(self) -> None:
-        """Stop serving, cut downloads that take long, drop the copies.  Returns within 3 s."""
+        """Stop serving, abort long downloads, and delete the copies.  Returns within 3 s."""
         self._server.close()
         for artifact in self._artifacts.values():
             artifact.content.close()
 
     def sha256(self, name: str) -> str:
-        """The hash of what is served as `name`, in hexadecimal.  Raises KeyError."""
+        """Return the hex SHA-256 of the artifact `name`.  Raises KeyError."""
         return self._artifacts[name].sha256
 
     def uri(self, name: str, advertised_host: str) -> str:
-        """Where agents that know us as `advertised_host` fetch `name`.  Raises KeyError."""
+        """Return the URL from which agents fetch the artifact `name`.  Raises KeyError."""
         return f"{self.address(advertised_host)}/{self.sha256(name)}/{quote(name)}"
 
     def address(self, advertised_host: str) -> str:
-        """Where agents that know us as `advertised_host` reach the other `routes`."""
+        """Return the base URL at which agents reach this server."""
         return f"http://{bracketed(advertised_host)}:{self._advertised_port or self.port}"
 
     async def _answer(self, request: Request) -> Response:
@@ -134,8 +138,8 @@ class ArtifactServer:
 async def _chunks(artifact: _Artifact) -> AsyncIterator[bytes]:
     position = 0
     while position < artifact.size:
-        # pread, because several downloads share the descriptor; on a thread, because a disk may
-        # take its time and the other downloads should not.
+        # Use pread, because several downloads share the descriptor.  Use a thread, so that a slow
+        # disk does not block the other downloads.
         descriptor = artifact.content.fileno()
         chunk = await asyncio.to_thread(os.pread, descriptor, _CHUNK_BYTES, position)
         if not chunk:
@@ -144,10 +148,10 @@ async def _chunks(artifact: _Artifact) -> AsyncIterator[bytes]:
         yield chunk
 
 
-def _take_copies(files: Mapping[str, Path]) -> dict[str, _Artifact]:
+def _copy_artifacts(files: Mapping[str, Path]) -> dict[str, _Artifact]:
     """Copy and hash the files in parallel.  If one fails, no copy remains."""
     with ThreadPoolExecutor(thread_name_prefix="copy-artifacts") as pool:
-        copies = {name: pool.submit(_take_copy, name, path) for name, path in files.items()}
+        copies = {name: pool.submit(_copy_artifact, name, path) for name, path in files.items()}
     try:
         return {name: copy.result() for name, copy in copies.items()}
     except BaseException:
@@ -157,7 +161,7 @@ def _take_copies(files: Mapping[str, Path]) -> dict[str, _Artifact]:
         raise
 
 
-def _take_copy(name: str, path: Path) -> _Artifact:
+def _copy_artifact(name: str, path: Path) -> _Artifact:
     if not name or "/" in name:
         raise ValueError(f"not a file name: {name!r}")
     with _open(path) as original:
@@ -169,11 +173,14 @@ def _take_copy(name: str, path: Path) -> _Artifact:
         if status.st_size == 0:
             raise BadUsage(f"{path} is empty")
         try:
-            return _copy(original)
+            return _copy_and_hash(original)
         except OSError as error:
-            # None where none was found that can be written to.
-            folder, advice = tempfile.tempdir or "a temporary folder", ": set TMPDIR"
-            raise Unavailable(f"cannot copy {path} to {folder}: {_words(error)}{advice}") from error
+            # tempdir is None if no writable folder was found.
+            folder = tempfile.tempdir or "a temporary folder"
+            advice = ": set TMPDIR"
+            raise Unavailable(
+                f"cannot copy {path} to {folder}: {_error_text(error)}{advice}"
+            ) from error
 
 
 def _open(path: Path) -> IO[bytes]:
@@ -184,10 +191,10 @@ def _open(path: Path) -> IO[bytes]:
     try:
         return open(path, "rb", opener=without_waiting)
     except OSError as error:
-        raise BadUsage(f"cannot read {path}: {_words(error)}") from error
+        raise BadUsage(f"cannot read {path}: {_error_text(error)}") from error
 
 
-def _copy(original: IO[bytes]) -> _Artifact:
+def _copy_and_hash(original: IO[bytes]) -> _Artifact:
     content = tempfile.TemporaryFile()  # noqa: SIM115 - it lives as long as the server
     try:
         digest = hashlib.sha256()
@@ -202,7 +209,7 @@ def _copy(original: IO[bytes]) -> _Artifact:
         raise
 
 
-def _words(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     return os.strerror(error.errno).lower() if error.errno else str(error)
 
 
@@ -213,7 +220,7 @@ Reading = Callable[[], AbstractContextManager[Iterator[bytes]]]
 
 
 @frozen(kw_only=True)
-class _Loan:
+class _Download:
     key: str
     until: float
     read: Reading
@@ -224,43 +231,44 @@ class Relay:
 
         http://HOST:PORT/restore/<key>
 
-    The key is drawn at random and told in a framework message alone: a snapshot holds everything
-    that is in etcd.  It is void once all was fetched, after its time, when another one is given out
-    and when the restore ends.  The bytes are read from where they lie while they are fetched;
-    nothing of them is kept here.
+    A snapshot holds all of etcd's data, so the key is random and is sent only in a framework
+    message.  It expires after a complete download, after its time limit, when another snapshot is
+    published, and when the restore ends.  The bytes are streamed from their source, not stored.
 
-    One loan at a time.  May be used from any thread.
+    This class is thread-safe.
     """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._loan: _Loan | None = None
+        self._download: _Download | None = None
 
     @property
     def route(self) -> Route:
         return Route("/restore/{key}", self._answer, methods=["GET"])
 
     def lend(self, read: Reading, *, seconds: float) -> str:
-        """The path at which it can be fetched for so many seconds; earlier ones are void."""
+        """Return a secret path that serves the snapshot for `seconds`.  Earlier paths expire."""
         key = secrets.token_urlsafe(KEY_BYTES)
-        loan = _Loan(key=key, until=time.monotonic() + seconds, read=read)
+        download = _Download(key=key, until=time.monotonic() + seconds, read=read)
         with self._lock:
-            self._loan = loan
+            self._download = download
         return f"/restore/{key}"
 
     def end(self) -> None:
-        """Nothing is lent any more; who is fetching is cut off."""
+        """Invalidate the current path, and stop a download that is in progress."""
         with self._lock:
-            self._loan = None
+            self._download = None
 
-    def _lent(self, loan: _Loan, blocks: Iterator[bytes]) -> Iterator[bytes]:
-        """The blocks, as long as they are lent; when the last one was taken, they are no more.
+    def _stream_while_published(
+        self, download: _Download, blocks: Iterator[bytes]
+    ) -> Iterator[bytes]:
+        """Yield `blocks` until `download` is revoked.  Revoke it after the last block.
 
-        Ends early when the source breaks off: whoever fetches has the size and the hash.
+        If the source fails, this ends early.  The executor notices that by the size and the hash.
         """
         try:
             for block in blocks:
-                if self._loan is not loan:
+                if self._download is not download:
                     return
                 yield block
         except EtcdMesosError as error:
@@ -269,32 +277,33 @@ class Relay:
             )
             return
         with self._lock:
-            if self._loan is loan:
-                self._loan = None
+            if self._download is download:
+                self._download = None
 
     async def _answer(self, request: Request) -> Response:
         with self._lock:
-            loan = self._loan
-        shown = str(request.path_params["key"]).encode()
-        known = loan is not None and hmac.compare_digest(shown, loan.key.encode())
-        if loan is None or not known or time.monotonic() > loan.until:
+            download = self._download
+        requested_key = str(request.path_params["key"]).encode()
+        key_matches = download is not None and hmac.compare_digest(
+            requested_key, download.key.encode()
+        )
+        if download is None or not key_matches or time.monotonic() > download.until:
             return PlainTextResponse("there is no such backup\n", status_code=404)
-        reading = contextlib.ExitStack()
+        cleanup = contextlib.ExitStack()
         try:
-            # Before the answer begins, so that a target that refuses can be told of.
-            blocks = await run_in_threadpool(_opened, reading, loan)
+            # Read before the response begins, so that the target's error can still be returned.
+            blocks = await run_in_threadpool(_open_snapshot, cleanup, download)
         except EtcdMesosError as error:
             return PlainTextResponse(f"{error}\n", status_code=502)
-        return _Relayed(reading, self._lent(loan, blocks))
+        return _SnapshotResponse(cleanup, self._stream_while_published(download, blocks))
 
 
-class _Relayed(StreamingResponse):
-    """What is being read, as it comes; the reading ends with the answer, also when whoever fetches
-    goes away."""
+class _SnapshotResponse(StreamingResponse):
+    """Streams a snapshot, and closes its source at the end, even if the client disconnects."""
 
-    def __init__(self, reading: contextlib.ExitStack, blocks: Iterator[bytes]) -> None:
-        self._reading = reading
-        # Without a length: an answer that ends early is no error of this server's.
+    def __init__(self, cleanup: contextlib.ExitStack, blocks: Iterator[bytes]) -> None:
+        self._cleanup = cleanup
+        # Send no Content-Length, or the server would treat an early end as its own error.
         headers = {"Cache-Control": "no-store"}
         super().__init__(blocks, headers=headers, media_type="application/octet-stream")
 
@@ -302,20 +311,20 @@ class _Relayed(StreamingResponse):
         try:
             await super().__call__(scope, receive, send)
         finally:
-            self._reading.close()
+            self._cleanup.close()
 
 
-def _opened(reading: contextlib.ExitStack, loan: _Loan) -> Iterator[bytes]:
-    """The blocks, once the first of them is there."""
-    blocks = reading.enter_context(loan.read())
+def _open_snapshot(cleanup: contextlib.ExitStack, download: _Download) -> Iterator[bytes]:
+    """Open the snapshot, and return its blocks.  Read the first one now, to raise errors early."""
+    blocks = cleanup.enter_context(download.read())
     try:
         first = next(blocks, b"")
     except BaseException:
-        reading.close()
+        cleanup.close()
         raise
-    return _from(first, blocks)
+    return _prepend(first, blocks)
 
 
-def _from(first: bytes, rest: Iterator[bytes]) -> Iterator[bytes]:
+def _prepend(first: bytes, rest: Iterator[bytes]) -> Iterator[bytes]:
     yield first
     yield from rest

@@ -1,8 +1,8 @@
-"""The one HTTP client: a request and its answer, streamed both ways.
+"""The project's HTTP client, which streams both the request and the response.
 
-It is the standard library's, with what that lacks: limits for the whole, however slowly bytes come,
-and an end from another thread.  What a status means is the caller's business.  No error in here
-names a URL, a header or a body: they may hold what lets somebody in.
+It adds two things to http.client: a limit on the total time, however slowly the bytes arrive, and
+cancellation from another thread.  The caller interprets the status.  No error message contains a
+URL, a header or a body, because those may hold credentials.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.errors import EtcdMesosError
 
 BLOCK_BYTES = 256 * 1024
-_LAST_WORD_SECONDS = 2.0
-"""How long to wait for the answer of a server that cut us off while we were sending."""
-_PORTS = {"http": 80, "https": 443}
+_EARLY_RESPONSE_SECONDS = 2.0
+"""How long to wait for the response of a server that closed the connection during the upload."""
+_DEFAULT_PORTS = {"http": 80, "https": 443}
 _PROXY_PORT = 3128
 _EXCERPT_LENGTH = 300
 _KEEPALIVE = {
@@ -39,40 +39,41 @@ _KEEPALIVE = {
     socket.TCP_KEEPINTVL: 5,
     socket.TCP_USER_TIMEOUT: 60_000,
 }
-"""Seconds without a byte after which the other side is asked for a sign of life, and between two
-questions; and milliseconds after which one that gives none is gone."""
-_NEXT_ADDRESS = 2.0
-"""Seconds for one of several addresses at most: where IPv6 leads nowhere, a host's first is one
-that nobody refuses."""
+"""Probe a silent peer after 10 s and then every 5 s, and drop the connection after 60 s."""
+_PER_ADDRESS_SECONDS = 2.0
+"""The connect timeout while a host has more addresses to try.
+
+Where IPv6 is broken, the first address neither accepts nor refuses a connection.
+"""
 
 
 class RequestFailed(EtcdMesosError):
-    """There is no answer, or not all of it; whether the request was carried out is not known."""
+    """The response is missing or incomplete.  The request may or may not have been executed."""
 
 
 class NotConnected(RequestFailed):
-    """There was no connection: the request was certainly not carried out."""
+    """There was no connection, so the request was certainly not executed."""
 
 
 class BadAnswer(RequestFailed):
-    """What came is not HTTP, or longer than any answer to that."""
+    """The response is not HTTP, or is too long."""
 
 
 @frozen(kw_only=True)
 class Limits:
-    """In seconds: how long nothing may move, and how long all may take.
+    """A request's timeouts in seconds: `idle` for each silence, and `total` for all of it.
 
-    Only finding out the address of a host name comes on top, the first time.
+    The first DNS lookup of a host name is not limited by them.
     """
 
     idle: float = math.inf
     total: float
     whole: float = 0.0
-    """What errors name instead of `total`, where that is the rest of a longer time."""
+    """The timeout that error messages report, if `total` is only the remainder of it."""
 
 
 class Cancellation:
-    """Lets another thread end requests: those under way, and those that would begin later."""
+    """Lets another thread cancel requests, both those in progress and later ones."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -80,7 +81,7 @@ class Cancellation:
         self.cancelled = False
 
     def cancel(self) -> None:
-        """Each of them ends soon, in RequestFailed.  Does not block."""
+        """Make every request raise RequestFailed soon.  This does not block."""
         with self._lock:
             self.cancelled = True
             for connection in self._connections:
@@ -89,7 +90,7 @@ class Cancellation:
 
     @contextlib.contextmanager
     def ends(self, connection: socket.socket) -> Iterator[None]:
-        """Inside the `with`, `cancel` ends whatever waits for `connection`."""
+        """Let `cancel` shut down `connection` for the duration of the `with`."""
         with self._lock:
             self._connections.add(connection)
         try:
@@ -101,24 +102,24 @@ class Cancellation:
 
 @frozen(kw_only=True)
 class Response:
-    """An answer whose body is read as it comes.  `status` is HTTP's."""
+    """An HTTP response whose body is read as it arrives."""
 
     status: int
     headers: Mapping[str, str]
-    """By lower-case name."""
+    """The header values, by lower-case name."""
     _response: http.client.HTTPResponse = field(alias="response", repr=False)
     _deadline: _Deadline = field(alias="deadline", repr=False)
 
     def blocks(self) -> Iterator[bytes]:
-        """The body from beginning to end.  Raises RequestFailed unless all of it came."""
-        with _failures("the response is not complete", self._deadline):
+        """Yield the body in blocks.  Raises RequestFailed if it is incomplete."""
+        with _translate_errors("the response is not complete", self._deadline):
             while block := self._response.read1(BLOCK_BYTES):
                 yield block
             if self._response.length:
                 raise http.client.IncompleteRead(b"", self._response.length)
 
     def body(self, most: int) -> bytes:
-        """The whole body.  Raises RequestFailed, also when it is longer than `most` bytes."""
+        """Read the whole body.  Raises RequestFailed if it is incomplete or exceeds `max_bytes`."""
         body = bytearray()
         for block in self.blocks():
             body += block
@@ -127,17 +128,17 @@ class Response:
         return bytes(body)
 
     def excerpt(self) -> str:
-        """The beginning of the body, or what came of it, as `one_line`."""
-        begin = b""
+        """Return the start of the body as one line, even if the body is incomplete."""
+        start = b""
         with contextlib.suppress(RequestFailed):
             for block in self.blocks():
-                begin += block
-                if len(begin) > 4 * _EXCERPT_LENGTH:
+                start += block
+                if len(start) > 4 * _EXCERPT_LENGTH:
                     break
-        return one_line(begin)
+        return one_line(start)
 
     def told(self) -> str:
-        """The status, with the `excerpt` of a body that is not empty, for errors."""
+        """Return the status and an excerpt of the body, for an error message."""
         return ": ".join(filter(None, (str(self.status), self.excerpt())))
 
 
@@ -155,45 +156,44 @@ def request(
     tls_identity: IdentityProvider | None = None,
     pool: Pool | None = None,
 ) -> Iterator[Response]:
-    """Send a request; inside the `with` the answer can be read.  Redirects are the caller's.
+    """Send a request, and yield its response.  Redirects are not followed.
 
-    With `proxied`, HTTPS_PROXY and NO_PROXY in the environment count for https://; http:// is what
-    is near, and goes there directly.
+    With `proxied`, HTTPS_PROXY and NO_PROXY apply to https:// URLs.  An http:// URL is assumed to
+    be on the local network, and never uses a proxy.
 
-    With `tls_identity`, https:// is spoken as that one, and not by the system's certificates.
+    With `tls_identity`, https:// uses that identity's certificates instead of the system's CAs.
 
     With `pool`, connections are reused.  The server may close one at any time, so the caller must
     be able to retry.  It cannot be combined with `tls_identity` or `cancellation`.
 
-    A body that is not bytes must give `length` bytes altogether; what it raises goes through, and
-    the server sees the connection cut.  Raises RequestFailed, as NotConnected when the request
-    never left.
+    An iterable `body` must yield `length` bytes in total.  Its exceptions propagate, and close the
+    connection.  Raises RequestFailed, or its subclass NotConnected if the request was never sent.
     """
     if isinstance(body, bytes):
         body, length = (body,), len(body)
-    own = {"Content-Length": str(length)} if length or method in ("PUT", "POST") else {}
-    target = _parsed(url)
-    # No `Connection: close`: servers that refuse a body would cut us off instead of saying why.
-    client = _prepared(method, target, {**own, **(headers or {})})
+    length_header = {"Content-Length": str(length)} if length or method in ("PUT", "POST") else {}
+    target = _parse_url(url)
+    # Omit `Connection: close`, or a server that rejects the body would close without saying why.
+    client = _prepare_request(method, target, {**length_header, **(headers or {})})
     deadline = _Deadline(limits, cancellation or Cancellation())
-    proxy = _proxy_to(target.netloc) if proxied and target.scheme == "https" else None
+    proxy = _https_proxy_for(target.netloc) if proxied and target.scheme == "https" else None
     server = target.scheme, target.netloc, proxy
     assert pool is None or (tls_identity is None and cancellation is None)
     connection = pool.take(server) if pool else None
     if connection is None:
         opened = contextlib.ExitStack()
-        new = opened.enter_context(_connected(target, deadline, tls_identity, proxy))
-        connection = Connection(server, new, opened.close)
+        new_socket = opened.enter_context(_connected(target, deadline, tls_identity, proxy))
+        connection = Connection(server, new_socket, opened.close)
     reusable = False
     try:
-        client.sock = wire = _Wire(connection.socket, deadline)
-        with _failures("no answer", deadline):
+        client.sock = timed_socket = _TimedSocket(connection.socket, deadline)
+        with _translate_errors("no answer", deadline):
             client.endheaders()
-        cut = _send(client, body, deadline)
-        with _failures("no answer", deadline, instead=cut):
+        send_error = _send_body(client, body, deadline)
+        with _translate_errors("no answer", deadline, instead=send_error):
             response = client.getresponse()
-            if wire.ended:
-                # http.client takes half a head for a whole one, and then finds no body.
+            if timed_socket.ended:
+                # http.client would treat truncated headers as a complete response without a body.
                 raise ConnectionResetError
             if pool:
                 # Some servers send the body only once the head is acknowledged, which Linux delays
@@ -206,9 +206,9 @@ def request(
             deadline=deadline,
         )
         # A server that rejects a request may not have read its body.
-        sent = cut is None and (response.status < 300 or not length)
+        sent = send_error is None and (response.status < 300 or not length)
         received = response.length == 0 or response.isclosed()
-        reusable = sent and received and not (response.will_close or wire.ended)
+        reusable = sent and received and not (response.will_close or timed_socket.ended)
     except RequestFailed:
         if pool:  # whatever broke this connection has probably broken the idle ones
             pool.close(lambda idle: idle.server == server)
@@ -228,39 +228,39 @@ def connected(
     tls_identity: IdentityProvider | None = None,
     cancellation: Cancellation | None = None,
 ) -> Iterator[socket.socket]:
-    """A connection to the server of `url`, for who speaks HTTP by himself.  Raises NotConnected."""
+    """Yield a raw connection to the server of `url`, with TLS for https.  Raises NotConnected."""
     deadline = _Deadline(limits, cancellation or Cancellation())
-    with _connected(_parsed(url), deadline, tls_identity, proxy=None) as connection:
+    with _connected(_parse_url(url), deadline, tls_identity, proxy=None) as connection:
         yield connection
 
 
 def reason_of(error: Exception) -> str:
-    """In words: `[Errno 111] Connection refused` reads `connection refused`."""
+    """Describe a network or TLS error in plain words, such as `connection refused`."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLEOFError):
-        # Since TLS 1.3 our certificate is judged after the handshake, and the verdict may be lost.
+        # TLS 1.3 checks the client's certificate after the handshake, and the alert may be lost.
         return (
             "TLS: connection closed without an error, possibly because the certificate was rejected"
         )
     if isinstance(error, ssl.SSLError) and error.reason:
         return f"TLS: {error.reason.lower().replace('_', ' ')}"
     if isinstance(error, socket.gaierror):
-        late = error.errno == socket.EAI_AGAIN
-        return "no name server answers" if late else "the host name is not known"
+        is_temporary = error.errno == socket.EAI_AGAIN
+        return "no name server answers" if is_temporary else "the host name is not known"
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno).lower()
     return str(error) or type(error).__name__
 
 
 def one_line(body: bytes) -> str:
-    """The beginning of a body as one line of text, for people."""
+    """Return the start of `body` as one line of text, for a message."""
     text = " ".join(body[: 4 * _EXCERPT_LENGTH].decode("utf-8", "replace").split())
     return text if len(text) <= _EXCERPT_LENGTH else text[:_EXCERPT_LENGTH] + "…"
 
 
 class _Deadline:
-    """Until when a request may take, how long nothing may move, and whether it is still wanted."""
+    """Tracks the timeouts and the cancellation of one request."""
 
     def __init__(self, limits: Limits, cancellation: Cancellation) -> None:
         self._limits = limits
@@ -268,38 +268,38 @@ class _Deadline:
         self.cancellation = cancellation
 
     def next_wait(self) -> float:
-        """Seconds that the next step may take.  Raises OSError when there should be none."""
+        """Return the next socket operation's timeout.  Raises OSError if expired or cancelled."""
         self.check()
-        left = self._until - time.monotonic()
+        remaining = self._until - time.monotonic()
         # A time-out of 0 would make a socket a non-blocking one.
-        if left <= 0:
+        if remaining <= 0:
             raise TimeoutError
-        return min(left, self._limits.idle)
+        return min(remaining, self._limits.idle)
 
     def check(self) -> None:
-        """Raises ConnectionAbortedError when the request was cancelled."""
+        """Raise ConnectionAbortedError if the request was cancelled."""
         if self.cancellation.cancelled:
             raise ConnectionAbortedError
 
     def shorten(self, seconds: float) -> None:
-        """Allow so many seconds from now, at most."""
+        """Move the deadline to at most `seconds` from now."""
         self._until = min(self._until, time.monotonic() + seconds)
 
     def missed(self) -> str:
-        """Which of the limits was, after what did not happen."""
+        """Return the end of an error message, which says whether `idle` or `total` expired."""
         if time.monotonic() < self._until:
             return f": no data was transferred for {self._limits.idle:g} s"
         return f" within {self._limits.whole or max(0.1, round(self._limits.total, 1)):g} s"
 
 
-class _Wire(io.RawIOBase):
-    """A connection as http.client uses one: no wait is longer than allowed."""
+class _TimedSocket(io.RawIOBase):
+    """A socket for http.client that applies the deadline to every read and write."""
 
     def __init__(self, connection: socket.socket, deadline: _Deadline) -> None:
         self._connection = connection
         self._deadline = deadline
         self.ended = False
-        """Whether the server has said that nothing more comes."""
+        """Whether the server has closed its side of the connection."""
 
     def sendall(self, data: bytes) -> None:
         self._connection.settimeout(self._deadline.next_wait())
@@ -315,27 +315,27 @@ class _Wire(io.RawIOBase):
         self._connection.settimeout(self._deadline.next_wait())
         count = self._connection.recv_into(buffer)
         if not count:
-            # One that was cancelled must not pass for one that came to its end.
+            # A cancellation also looks like the end of the stream, so tell them apart.
             self._deadline.check()
             self.ended = True
         return count
 
     def close(self) -> None:
-        """Nothing: http.client does it early.  Who opened the connection closes it."""
+        """Do nothing, because http.client closes too early.  The socket's owner closes it."""
 
 
-def _parsed(url: str) -> SplitResult:
+def _parse_url(url: str) -> SplitResult:
     with contextlib.suppress(ValueError):
         parts = urlsplit(url)
-        if parts.scheme in _PORTS and parts.hostname and parts.port != 0:
+        if parts.scheme in _DEFAULT_PORTS and parts.hostname and parts.port != 0:
             return parts
     raise NotConnected("not an http:// or https:// address")
 
 
-def _prepared(
+def _prepare_request(
     method: str, target: SplitResult, headers: Mapping[str, str]
 ) -> http.client.HTTPConnection:
-    """A client that has the head of the request ready."""
+    """Return a client with the request line and the headers buffered.  Raises NotConnected."""
     client = http.client.HTTPConnection("")
     path = (target.path or "/") + (f"?{target.query}" if target.query else "")
     try:
@@ -344,16 +344,19 @@ def _prepared(
         for name, value in headers.items():
             client.putheader(name, value)
     except (http.client.HTTPException, ValueError):
-        # It quotes what it does not like, which may be a secret.
+        # The original error quotes the invalid value, which may be a secret.
         raise NotConnected("the address or a header contains invalid characters") from None
     return client
 
 
-def _send(
+def _send_body(
     client: http.client.HTTPConnection, blocks: Iterable[bytes], deadline: _Deadline
 ) -> RequestFailed | None:
-    """Send the body.  If the server cuts us off, it may have said why, which is worth more than the
-    error that is returned then."""
+    """Send the body.  Raises RequestFailed on a timeout.
+
+    If the server closes the connection, the error is returned instead of raised, because the server
+    may have sent a response with a more useful reason.
+    """
     for block in blocks:
         try:
             client.send(block)
@@ -362,7 +365,7 @@ def _send(
                 f"the request could not be sent completely{deadline.missed()}"
             ) from error
         except OSError as error:
-            deadline.shorten(_LAST_WORD_SECONDS)
+            deadline.shorten(_EARLY_RESPONSE_SECONDS)
             return RequestFailed(f"the connection was cut: {reason_of(error)}")
     return None
 
@@ -374,24 +377,24 @@ def _connected(
     tls_identity: IdentityProvider | None,
     proxy: SplitResult | None,
 ) -> Iterator[socket.socket]:
-    """A connection to the server, through the proxy if one is between.  Raises NotConnected."""
+    """Yield a connection to `target`, through `proxy` if there is one.  Raises NotConnected."""
     with contextlib.ExitStack() as opened:
-        with _failures("no connection", deadline, NotConnected):
-            port = target.port or _PORTS[target.scheme]
+        with _translate_errors("no connection", deadline, NotConnected):
+            port = target.port or _DEFAULT_PORTS[target.scheme]
             if proxy is None:
-                connection = opened.enter_context(_socket_to(target.hostname, port, deadline))
+                connection = opened.enter_context(_connect_tcp(target.hostname, port, deadline))
             else:
-                near = _socket_to(proxy.hostname, proxy.port or _PROXY_PORT, deadline)
-                connection = opened.enter_context(near)
-                _tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
+                proxy_socket = _connect_tcp(proxy.hostname, proxy.port or _PROXY_PORT, deadline)
+                connection = opened.enter_context(proxy_socket)
+                _open_tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
             if target.scheme == "https":
-                identity = _known(tls_identity) if tls_identity is not None else None
+                identity = _load_identity(tls_identity) if tls_identity is not None else None
                 context = identity.context if identity else of_this_machine()
-                name = identity.server_name if identity else ""
+                server_name = identity.server_name if identity else ""
                 connection = opened.enter_context(
                     context.wrap_socket(
                         connection,
-                        server_hostname=name or target.hostname,
+                        server_hostname=server_name or target.hostname,
                         do_handshake_on_connect=False,
                     )
                 )
@@ -401,8 +404,8 @@ def _connected(
         yield connection
 
 
-def _known(tls_identity: IdentityProvider) -> Identity:
-    """Raises NotConnected when the files of it are damaged, say: somebody may renew them."""
+def _load_identity(tls_identity: IdentityProvider) -> Identity:
+    """Return the current identity.  Raises NotConnected if its files are unusable right now."""
     try:
         return tls_identity()
     except EtcdMesosError as error:
@@ -410,27 +413,31 @@ def _known(tls_identity: IdentityProvider) -> Identity:
 
 
 @contextlib.contextmanager
-def _socket_to(host: str | None, port: int, deadline: _Deadline) -> Iterator[socket.socket]:
-    """Connected to the first of its addresses that answers.  Raises OSError, and NotConnected when
-    it has none."""
+def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[socket.socket]:
+    """Yield a TCP connection to the first address of `host` that accepts one.
+
+    Raises OSError, and NotConnected if the name cannot be resolved.
+    """
     host = host or ""
     try:
-        found = host_names.addresses(host, port)
+        addresses = host_names.addresses(host, port)
     except (socket.gaierror, UnicodeError) as error:
-        # Another server may have named it, as NameNodes name DataNodes.
+        # Name the host, because it may come from a redirect, as from a NameNode to a DataNode.
         if getattr(error, "errno", None) == socket.EAI_AGAIN:
             raise NotConnected(f"no name server answered the lookup of {host!r:.100}") from error
         raise NotConnected(f"the host name {host!r:.100} is not known") from error
-    # A name that is known has at least one address, so this is not what is raised.
+    # This placeholder is never raised, because a resolved name has at least one address.
     failure = OSError()
-    for left, (family, kind, protocol, _, address) in zip(
-        range(len(found), 0, -1), found, strict=True
+    for untried, (family, kind, protocol, _, address) in zip(
+        range(len(addresses), 0, -1), addresses, strict=True
     ):
         with socket.socket(family, kind, protocol) as connection:
             with deadline.cancellation.ends(connection):
                 try:
-                    wait = deadline.next_wait()
-                    connection.settimeout(wait if left == 1 else min(wait / left, _NEXT_ADDRESS))
+                    timeout = deadline.next_wait()
+                    connection.settimeout(
+                        timeout if untried == 1 else min(timeout / untried, _PER_ADDRESS_SECONDS)
+                    )
                     connection.connect(address)
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     notice_who_vanished(connection)
@@ -444,68 +451,72 @@ def _socket_to(host: str | None, port: int, deadline: _Deadline) -> Iterator[soc
 
 
 def notice_who_vanished(connection: socket.socket) -> None:
-    """A machine that lost its power closes no connection, and some answers may take half an
-    hour."""
+    """Detect a dead peer with TCP keepalives.
+
+    A machine that loses power closes no connection, and some responses take half an hour.
+    """
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in _KEEPALIVE.items():
         connection.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
-def _proxy_to(host: str) -> SplitResult | None:
-    """What the environment says of the way to `host`; None: there is none between."""
-    # Not at the top: executors start quicker without it.
+def _https_proxy_for(host: str) -> SplitResult | None:
+    """Return the proxy that HTTPS_PROXY and NO_PROXY select for `host`, or None."""
+    # Imported late, so that executors start faster.
     from urllib.request import getproxies, proxy_bypass
 
     text = getproxies().get("https", "")
     if not text or proxy_bypass(host):
         return None
     try:
-        return _parsed(text if "://" in text else f"http://{text}")
+        return _parse_url(text if "://" in text else f"http://{text}")
     except NotConnected:
         raise NotConnected("HTTPS_PROXY in the environment is not an address") from None
 
 
-def _tunnel(
+def _open_tunnel(
     connection: socket.socket, proxy: SplitResult, server: str, deadline: _Deadline
 ) -> None:
-    """Have the proxy pass everything on from here.  Raises NotConnected and OSError."""
+    """Open a CONNECT tunnel through `proxy` to `server`.  Raises NotConnected and OSError."""
     client = http.client.HTTPConnection("")
-    client.sock = _Wire(connection, deadline)
+    client.sock = _TimedSocket(connection, deadline)
     headers = {"Host": server}
     if proxy.username:
         login = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
         headers["Proxy-Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
     client.request("CONNECT", server, headers=headers)
-    answer = client.getresponse()
-    if answer.status != http.client.OK:
-        raise NotConnected(f"HTTPS_PROXY refused the connection: {answer.status} {answer.reason}")
+    response = client.getresponse()
+    if response.status != http.client.OK:
+        raise NotConnected(
+            f"HTTPS_PROXY refused the connection: {response.status} {response.reason}"
+        )
 
 
 @contextlib.contextmanager
-def _failures(
-    what: str,
+def _translate_errors(
+    timeout_message: str,
     deadline: _Deadline,
-    kind: type[RequestFailed] = RequestFailed,
+    error_class: type[RequestFailed] = RequestFailed,
     instead: RequestFailed | None = None,
 ) -> Iterator[None]:
-    """Whatever goes wrong with the connection is raised as `kind`, or as `instead`."""
+    """Raise socket and HTTP errors as `error_class`, or raise `instead` if it is set."""
     try:
         yield
     except (OSError, http.client.HTTPException) as error:
         if instead is None or deadline.cancellation.cancelled:
-            raise _failure(error, what, deadline, kind) from error
+            raise _request_error(error, timeout_message, deadline, error_class) from error
         raise instead from error
 
 
-def _failure(
-    error: Exception, what: str, deadline: _Deadline, kind: type[RequestFailed]
+def _request_error(
+    error: Exception, timeout_message: str, deadline: _Deadline, error_class: type[RequestFailed]
 ) -> RequestFailed:
     if deadline.cancellation.cancelled:
-        return kind("cancelled")
+        return error_class("cancelled")
     if isinstance(error, TimeoutError):
-        return kind(what + deadline.missed())
+        return error_class(timeout_message + deadline.missed())
     if isinstance(error, ConnectionResetError | BrokenPipeError | http.client.IncompleteRead):
-        return kind("the connection was cut before the answer was complete")
+        return error_class("the connection was cut before the answer was complete")
     if isinstance(error, OSError):
-        return kind(reason_of(error))
+        return error_class(reason_of(error))
     return BadAnswer("the response is not HTTP")

@@ -1,9 +1,8 @@
-"""Connections of clients, as long as they are of use: who sends or reads too slowly is cut.
+"""Limits an HTTP server's connections, and closes those whose client sends or reads too slowly.
 
-Otherwise clients that do nothing could use up the descriptors of this process, which needs them to
-keep a cluster alive.  They are counted where they come in, before the handshake of TLS: asyncio
-tells a protocol of a client only after it.  What is answered is the application's business; this is
-uvicorn's protocol with limits, and knows nothing of paths.
+Otherwise idle clients could use up the file descriptors that this process needs to keep a cluster
+alive.  Connections are counted when they are accepted, because asyncio notifies a protocol only
+after the TLS handshake.  This module knows nothing about paths or responses.
 """
 
 from __future__ import annotations
@@ -25,96 +24,110 @@ from etcdmesos.loggers import get_logger
 log = get_logger(__name__)
 
 MOST_CONNECTIONS = 256
-"""At one port, at the same time.  Two ports of so many leave half of the 1024 descriptors that a
-process has by default."""
+"""The limit for one port.
+
+Two full ports leave half of the 1024 file descriptors that a process has by default.
+"""
 EXHAUSTED = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
-"""What the system says when it cannot take a client."""
+"""The errors of accept() when there is no descriptor or memory for a new connection."""
 SSLProtocol.max_size = 32 * 1024
-"""Of the buffer that every connection with TLS has from its beginning.  asyncio's 256 KiB make
-hundreds of megabytes of clients that do nothing; requests are short, and a record has 16 KiB."""
+"""The size of the buffer that every TLS connection allocates at once.
+
+With asyncio's 256 KiB, idle clients would use hundreds of megabytes.  Requests are short, and a TLS
+record has 16 KiB.
+"""
 LONG_REQUEST = "etcdmesos.long_request"
 """An application sets this key in a request's scope to read a long body under its own limits."""
 SAID_SECONDS = 60.0
-"""At most so often the log says that connections are cut."""
 
 
 @frozen(kw_only=True)
 class Patience:
-    """In seconds."""
+    """How long a server waits for a client, in seconds."""
 
     request: float
-    """In which a request has to come, from its first byte (or the connection) to its last."""
+    """The time to send a whole request, counted from the connection or the previous response."""
     stall: float
-    """For how long a client may take nothing at all of what it is sent."""
+    """How long a client may read nothing of a response."""
     spares_answers: bool = True
-    """Whether nobody who is answered has to go for another one.  A file that is fetched has to be
-    begun anew; a stream of events just goes on."""
+    """Whether a response in progress is safe from being aborted to make room for a new client.
+
+    A download would have to start over, whereas an event stream just resumes.
+    """
 
 
 class Door(socket.socket):
-    """A listening socket that knows who came in.  All of it runs in the server's loop."""
+    """A listening socket that limits the number of its clients.  It runs in the server's loop."""
 
     _said_at: ClassVar[float] = -SAID_SECONDS
+    """When any listener last logged a warning, by time.monotonic()."""
 
-    def __init__(self, listening: socket.socket, patience: Patience) -> None:
-        """Takes the place of `listening`."""
+    def __init__(self, listening: socket.socket, timeouts: Patience) -> None:
+        """Take over the file descriptor of `listening`."""
         super().__init__(fileno=listening.detach())
-        self._patience = patience
+        self._timeouts = timeouts
         self._clients: dict[int, Arriving | PatientConnection] = {}
-        """By their descriptors."""
-        self._pause = False
-        """Whether the next client has to wait for a moment."""
+        """The accepted connections, by file descriptor."""
+        self._skip_next_accept = False
+        """Whether the next `accept` must let the event loop run first."""
 
     def accept(self) -> tuple[socket.socket, Any]:
-        """The next client, for whom another one may have to go.
+        """Accept the next client.  At the limit, abort another connection to make room.
 
-        Whoever comes now may be the supervisor, who takes silence for our end.
+        New clients have priority, because a supervisor treats an unanswered health check as a
+        crash.
         """
-        if self._pause:
-            self._pause = False
-            raise BlockingIOError  # asyncio goes on to what else there is to do
+        if self._skip_next_accept:
+            self._skip_next_accept = False
+            raise BlockingIOError  # asyncio runs its other callbacks first
         try:
             client, address = super().accept()
         except OSError as error:
-            # asyncio waits for a second, but not before it has tried as often as it may.
-            self._pause = error.errno in EXHAUSTED
+            # asyncio backs off for a second, but would first retry once per backlog entry.
+            self._skip_next_accept = error.errno in EXHAUSTED
             raise
         if not self._make_room(address):
             client.close()
             raise ConnectionAbortedError
-        arriving = Arriving(client)
-        self._clients[client.fileno()] = arriving
+        pending = Arriving(client)
+        self._clients[client.fileno()] = pending
         asyncio.get_running_loop().call_later(
-            self._patience.request, self._cut_if_outside, arriving
+            self._timeouts.request, self._abort_if_still_pending, pending
         )
         return client, address
 
     def let_in(self, connection: PatientConnection, descriptor: int) -> None:
-        """It can ask from now on."""
+        """Replace the PendingConnection at `descriptor`, now that it is ready for requests."""
         self._clients[descriptor] = connection
 
-    def _cut_if_outside(self, arriving: Arriving) -> None:
-        if arriving in self._clients.values():
-            arriving.cut()
+    def _abort_if_still_pending(self, pending: Arriving) -> None:
+        if pending in self._clients.values():
+            pending.abort()
 
     def _make_room(self, address: Any) -> bool:
-        """Cut who has asked nothing for the longest time, or is being answered for it; False if
-        there is nobody to be cut."""
-        self._clients = {number: one for number, one in self._clients.items() if one.there}
+        """Return whether there is room for the new client from `address`.
+
+        At the limit, abort the connection that has been idle longest.  If none is idle, abort the
+        oldest busy one, unless responses are protected.
+        """
+        self._clients = {
+            descriptor: client for descriptor, client in self._clients.items() if client.is_open
+        }
         if len(self._clients) < MOST_CONNECTIONS:
             return True
         self.say("closing connections because too many are open", last=address)
         others = self._clients.values()
-        idle = [one for one in others if one.asks_nothing]
-        if not (idle or self._patience.spares_answers):
-            idle = list(others)
-        self._pause = True  # whoever is cut gives back what he holds only then
-        if idle:
-            min(idle, key=lambda one: one.waits_since).cut()
-        return bool(idle)
+        candidates = [client for client in others if client.is_idle]
+        if not (candidates or self._timeouts.spares_answers):
+            candidates = list(others)
+        # An aborted connection frees its descriptor only when the loop runs.
+        self._skip_next_accept = True
+        if candidates:
+            min(candidates, key=lambda client: client.waiting_since).abort()
+        return bool(candidates)
 
     def say(self, text: str, **details: Any) -> None:
-        """As a warning, unless there was one in the last minute."""
+        """Log a warning, unless any listener has logged one in the last minute."""
         now = time.monotonic()
         if now - Door._said_at >= SAID_SECONDS:
             Door._said_at = now
@@ -124,69 +137,71 @@ class Door(socket.socket):
 
 
 class Arriving:
-    """A client of whom there is nothing but a connection: with TLS the handshake is under way."""
+    """An accepted connection that has no HTTP protocol yet, as during the TLS handshake."""
 
-    asks_nothing = True
+    is_idle = True
 
     def __init__(self, client: socket.socket) -> None:
         self._client = client
-        self._cut = False
-        self.waits_since = time.monotonic()
+        self._aborted = False
+        self.waiting_since = time.monotonic()
 
     @property
-    def there(self) -> bool:
-        """Whether it holds a descriptor, and will go on to."""
-        return not self._cut and self._client.fileno() >= 0
+    def is_open(self) -> bool:
+        """Whether the connection is neither closed nor aborted."""
+        return not self._aborted and self._client.fileno() >= 0
 
-    def cut(self) -> None:
-        """End it, as if the client had: its transport sees to the rest."""
-        self._cut = True
+    def abort(self) -> None:
+        """Shut the socket down.  Its transport then cleans up as if the client had closed it."""
+        self._aborted = True
         with suppress(OSError):
             self._client.shutdown(socket.SHUT_RDWR)
 
 
 class PatientConnection(H11Protocol):
-    """Of HttpServer, which has one for each client.  All of it runs in the server's loop."""
+    """uvicorn's HTTP/1.1 protocol for one client, with timeouts.  It runs in the server's loop."""
 
-    def __init__(self, patience: Patience, door: Door | None = None, **uvicorns: Any) -> None:
-        """`door` is where it came in, if somebody counts there."""
-        super().__init__(**uvicorns)
-        self._door = door
-        self._patience = patience
-        self._request_due: asyncio.TimerHandle | None = None
+    def __init__(
+        self, timeouts: Patience, listener: Door | None = None, **uvicorn_arguments: Any
+    ) -> None:
+        """`listener` is the socket that accepted this client, if it counts connections."""
+        super().__init__(**uvicorn_arguments)
+        self._listener = listener
+        self._timeouts = timeouts
+        self._request_timer: asyncio.TimerHandle | None = None
         self._stall_check: asyncio.TimerHandle | None = None
-        self._over = False
-        self.waits_since = 0.0
+        self._closed = False
+        self.waiting_since = 0.0
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        # Whatever the system does not take at once counts as waiting for the client.
-        # With TLS asyncio takes 0 for a limit that is reached already.
+        # Have asyncio call pause_writing as soon as the kernel does not accept all output.  With
+        # TLS, asyncio treats a limit of 0 as already reached.
         transport.set_write_buffer_limits(high=1 if transport.get_extra_info("sslcontext") else 0)
-        # A client whose machine is gone takes nothing either; the system would wait a quarter of an
-        # hour for it, and a stream of events hold its place as long.
+        # If the client's machine is gone, the kernel would retransmit for 15 minutes, and an event
+        # stream would count toward the connection limit for that long.
         client = transport.get_extra_info("socket")
         client.setsockopt(
-            socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._patience.stall * 1000)
+            socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._timeouts.stall * 1000)
         )
-        self._await_request()
-        if self._door is not None:
-            self._door.let_in(self, client.fileno())
+        self._restart_request_timer()
+        if self._listener is not None:
+            self._listener.let_in(self, client.fileno())
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._over = True
-        for timer in (self._request_due, self._stall_check):
+        self._closed = True
+        for timer in (self._request_timer, self._stall_check):
             if timer is not None:
                 timer.cancel()
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
-        self._await_request()
+        self._restart_request_timer()
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._check_after(self.transport.get_write_buffer_size())
+        self._schedule_stall_check(self.transport.get_write_buffer_size())
 
     def resume_writing(self) -> None:
         super().resume_writing()
@@ -194,13 +209,13 @@ class PatientConnection(H11Protocol):
             self._stall_check.cancel()
 
     @property
-    def there(self) -> bool:
-        """Whether it holds a descriptor, and will go on to."""
-        return not self._over
+    def is_open(self) -> bool:
+        """Whether the connection is neither closed nor aborted."""
+        return not self._closed
 
     @property
-    def asks_nothing(self) -> bool:
-        """Whether there is no whole request that is being answered."""
+    def is_idle(self) -> bool:
+        """Whether the connection is closing, or still waits for a complete request."""
         if self.transport.is_closing():
             return True
         cycle = self.cycle
@@ -208,39 +223,39 @@ class PatientConnection(H11Protocol):
             return False
         return self.conn.their_state in (h11.IDLE, h11.SEND_BODY)
 
-    def cut(self) -> None:
-        """End it at once."""
-        self._over = True
+    def abort(self) -> None:
+        """Close the connection at once, and discard unsent output."""
+        self._closed = True
         self.transport.abort()
 
-    def _await_request(self) -> None:
-        if self._request_due is not None:
-            self._request_due.cancel()
-        self._request_due = self.loop.call_later(self._patience.request, self._cut_if_incomplete)
-        self.waits_since = time.monotonic()
+    def _restart_request_timer(self) -> None:
+        if self._request_timer is not None:
+            self._request_timer.cancel()
+        self._request_timer = self.loop.call_later(self._timeouts.request, self._abort_if_idle)
+        self.waiting_since = time.monotonic()
 
-    def _cut_if_incomplete(self) -> None:
-        if self.asks_nothing:
-            self.cut()
+    def _abort_if_idle(self) -> None:
+        if self.is_idle:
+            self.abort()
 
-    def _check_after(self, waiting: int) -> None:
+    def _schedule_stall_check(self, unsent_bytes: int) -> None:
         self._stall_check = self.loop.call_later(
-            self._patience.stall, self._cut_if_stalled, waiting
+            self._timeouts.stall, self._abort_if_stalled, unsent_bytes
         )
 
-    def _cut_if_stalled(self, before: int) -> None:
-        waiting = self.transport.get_write_buffer_size()
-        if waiting >= before:
-            self.cut()
+    def _abort_if_stalled(self, unsent_before: int) -> None:
+        unsent_bytes = self.transport.get_write_buffer_size()
+        if unsent_bytes >= unsent_before:
+            self.abort()
         else:
-            self._check_after(waiting)
+            self._schedule_stall_check(unsent_bytes)
 
 
-def connections(patience: Patience, door: Door | None = None) -> type[asyncio.Protocol]:
-    """What uvicorn is to make for each client."""
+def connections(timeouts: Patience, listener: Door | None = None) -> type[asyncio.Protocol]:
+    """Return the factory with which uvicorn creates a TimedConnection for each client."""
 
-    def make(**uvicorns: Any) -> PatientConnection:
-        return PatientConnection(patience, door, **uvicorns)
+    def make(**uvicorn_arguments: Any) -> PatientConnection:
+        return PatientConnection(timeouts, listener, **uvicorn_arguments)
 
-    # uvicorn calls it, and asks for no more than that.
+    # uvicorn's types demand a class, but it only calls it.
     return cast(type[asyncio.Protocol], make)

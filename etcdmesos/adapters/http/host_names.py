@@ -1,7 +1,6 @@
-"""Where servers are, by the names of their hosts, also while name servers are slow or silent.
+"""Resolves host names, and falls back on the last result while DNS is slow or down.
 
-A daemon runs for months, and name servers fail for minutes: it still finds then whom it found
-before.
+A daemon runs for months, and must still reach its servers when DNS fails for some minutes.
 """
 
 from __future__ import annotations
@@ -14,86 +13,89 @@ from collections.abc import Sequence
 from concurrent.futures import Future
 from typing import Any
 
-_PATIENCE = 1.0
-"""Seconds that name servers have where their last answer is known.  They may take half a minute,
-while whoever asks has others to look after."""
+_REFRESH_WAIT_SECONDS = 1.0
+"""How long to wait for DNS if a cached result exists.
 
-Place = tuple[str, int]
-"""Host and port."""
-Found = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
-"""As getaddrinfo has it."""
+A lookup may take half a minute, and the caller has other servers to attend to.
+"""
 
-_known: dict[Place, Found] = {}
-"""What name servers said last."""
-_connected: dict[Place, Any] = {}
-"""Which of its addresses a server was at last."""
-_asked: dict[Place, tuple[float, Future[Found]]] = {}
-"""What they are being asked, and since when."""
-_asking = threading.Lock()
+HostAndPort = tuple[str, int]
+AddressInfos = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
+"""The result of getaddrinfo."""
+
+_cached_addresses: dict[HostAndPort, AddressInfos] = {}
+_last_working_address: dict[HostAndPort, Any] = {}
+_pending_lookups: dict[HostAndPort, tuple[float, Future[AddressInfos]]] = {}
+"""The start time and the future of each lookup in progress."""
+_pending_lock = threading.Lock()
 
 
-def addresses(host: str, port: int) -> Found:
-    """A server's, for TCP; first the one where it was last.  Those to which this machine has no way
-    are left out, unless it has none at all.
+def addresses(host: str, port: int) -> AddressInfos:
+    """Return the TCP addresses of `host`, starting with the one that worked last.
 
-    Takes as long as name servers do, if they have never told them.  Raises gaierror, and
-    UnicodeError.
+    Addresses without a route are left out, unless none has one.  Without a cached result, this
+    blocks as long as DNS takes.  Raises gaierror and UnicodeError.
     """
     with contextlib.suppress(socket.gaierror):
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    place = host, port
-    known, last = _known.get(place), _connected.get(place)
-    found = _look_up(place) if known is None else _look_up_again(place, known)
-    near = [one for one in found if _has_way(one[0], one[-1])]
-    return sorted(near or found, key=lambda one: one[-1] != last)
+    server = host, port
+    cached = _cached_addresses.get(server)
+    last_working = _last_working_address.get(server)
+    resolved = _look_up(server) if cached is None else _refresh_or_use_cached(server, cached)
+    routable = [info for info in resolved if _has_route(info[0], info[-1])]
+    return sorted(routable or resolved, key=lambda info: info[-1] != last_working)
 
 
 def was_at(host: str, port: int, address: Any) -> None:
-    """It took a connection at this one of its addresses."""
-    if (host, port) in _known:
-        _connected[host, port] = address
+    """Note that the server has accepted a connection at `address`, so that it is tried first."""
+    if (host, port) in _cached_addresses:
+        _last_working_address[host, port] = address
 
 
-def _has_way(family: int, address: Any) -> bool:
-    """Whether this machine has one there, as it has none to IPv6 where there is IPv4 alone."""
+def _has_route(family: int, address: Any) -> bool:
+    """Return whether this machine has a route to `address`.  It may lack IPv6, for example."""
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.connect(address)  # sends nothing
         return True
     return False
 
 
-def _look_up(place: Place) -> Found:
-    found: Found = socket.getaddrinfo(*place, type=socket.SOCK_STREAM)
-    _known[place] = found
-    return found
+def _look_up(server: HostAndPort) -> AddressInfos:
+    resolved: AddressInfos = socket.getaddrinfo(*server, type=socket.SOCK_STREAM)
+    _cached_addresses[server] = resolved
+    return resolved
 
 
-def _look_up_again(place: Place, known: Found) -> Found:
-    with _asking:
-        if place not in _asked:
-            answer = Future[Found]()
-            asking = threading.Thread(target=_ask, args=(place, answer), daemon=True)
+def _refresh_or_use_cached(server: HostAndPort, cached: AddressInfos) -> AddressInfos:
+    """Wait briefly for a shared background lookup.  Return `cached` if DNS is slow or down."""
+    with _pending_lock:
+        if server not in _pending_lookups:
+            lookup = Future[AddressInfos]()
+            thread = threading.Thread(
+                target=_look_up_in_background, args=(server, lookup), daemon=True
+            )
             try:
-                asking.start()
+                thread.start()
             except RuntimeError:  # there is no thread to spare
-                return known
-            _asked[place] = time.monotonic(), answer
-        began, answer = _asked[place]
+                return cached
+            _pending_lookups[server] = time.monotonic(), lookup
+        started_at, lookup = _pending_lookups[server]
     try:
-        return answer.result(max(0.0, began + _PATIENCE - time.monotonic()))
+        return lookup.result(max(0.0, started_at + _REFRESH_WAIT_SECONDS - time.monotonic()))
     except TimeoutError:
-        return known
+        return cached
     except socket.gaierror as error:
-        if error.errno == socket.EAI_NONAME:  # they did answer
+        # DNS works, and says that the name no longer exists.
+        if error.errno == socket.EAI_NONAME:
             raise
-        return known
+        return cached
 
 
-def _ask(place: Place, answer: Future[Found]) -> None:
+def _look_up_in_background(server: HostAndPort, lookup: Future[AddressInfos]) -> None:
     try:
-        answer.set_result(_look_up(place))
+        lookup.set_result(_look_up(server))
     except OSError as error:
-        answer.set_exception(error)
+        lookup.set_exception(error)
     finally:
-        with _asking:
-            del _asked[place]
+        with _pending_lock:
+            del _pending_lookups[server]

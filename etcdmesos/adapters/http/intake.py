@@ -33,8 +33,11 @@ IDLE_SECONDS = 60.0
 """How long an executor may send nothing.  It gives up by itself before that."""
 
 Receiver = Callable[[Iterator[bytes], int], None]
-"""Is given the blocks and their total size, on a thread of its own.  The blocks raise BrokeOff.  It
-raises nothing, and reports its own outcome: the executor is only told that all was read."""
+"""A function that consumes a snapshot in its own thread, given the blocks and their total size.
+
+The blocks may raise UploadInterrupted.  The function must raise nothing and report its own outcome,
+because the executor learns only whether the whole body was read.
+"""
 
 
 class BrokeOff(EtcdMesosError):
@@ -42,7 +45,7 @@ class BrokeOff(EtcdMesosError):
 
 
 @frozen(kw_only=True)
-class _Expected:
+class _ExpectedUpload:
     key: str = field(repr=False)
     until: float
     receive: Receiver
@@ -53,20 +56,23 @@ class Intake:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._expected: _Expected | None = None
+        self._expected: _ExpectedUpload | None = None
 
     @property
     def route(self) -> Route:
-        return Route("/backup/{key}", self._answer, methods=["PUT"])
+        return Route("/backup/{key}", self._handle_upload, methods=["PUT"])
 
     def expect(self, receive: Receiver, *, seconds: float) -> str:
-        """The path to send it to within `seconds`.  Earlier paths become invalid."""
+        """Return a secret path that accepts one upload within `seconds`.  Earlier paths expire."""
         key = secrets.token_urlsafe(KEY_BYTES)
         with self._lock:
-            self._expected = _Expected(key=key, until=time.monotonic() + seconds, receive=receive)
+            self._expected = _ExpectedUpload(
+                key=key, until=time.monotonic() + seconds, receive=receive
+            )
         return f"/backup/{key}"
 
     def _claim(self, key: str) -> Receiver | None:
+        """Use up `key`, and return its receiver.  Returns None if the key is wrong or expired."""
         with self._lock:
             expected = self._expected
             if expected is None or not hmac.compare_digest(key.encode(), expected.key.encode()):
@@ -74,7 +80,7 @@ class Intake:
             self._expected = None
         return expected.receive if time.monotonic() <= expected.until else None
 
-    async def _answer(self, request: Request) -> Response:
+    async def _handle_upload(self, request: Request) -> Response:
         size = request.headers.get("content-length", "")
         if not size.isdecimal():
             return PlainTextResponse("Content-Length is required\n", status_code=411)
@@ -101,10 +107,11 @@ class _Body:
         self._loop = asyncio.get_running_loop()
         self._stream = request.stream()
         self.read = Future[bool]()
-        """Whether all of it arrived."""
+        """Resolves to whether the whole body has arrived."""
         self.read.set_running_or_notify_cancel()
 
     def give_to(self, receive: Receiver, size: int) -> None:
+        """Pass the body to `receive`, and then discard whatever it has not read."""
         blocks = self._blocks()
         receive(blocks, size)
         # If the receiver has failed, its reason is more useful than a cut connection.
@@ -115,14 +122,15 @@ class _Body:
     def _blocks(self) -> Iterator[bytes]:
         complete = False
         try:
-            while block := self._take():
+            while block := self._wait_for_block():
                 yield block
             complete = True
         finally:
             self.read.set_result(complete)
 
-    def _take(self) -> bytes:
-        reading = self._next()
+    def _wait_for_block(self) -> bytes:
+        """Fetch the next block from the server's loop, or b"" at the end of the body."""
+        reading = self._read_block()
         try:
             return asyncio.run_coroutine_threadsafe(reading, self._loop).result(IDLE_SECONDS)
         except TimeoutError:
@@ -133,5 +141,5 @@ class _Body:
             reading.close()
             raise BrokeOff("the scheduler is stopping") from None
 
-    async def _next(self) -> bytes:
+    async def _read_block(self) -> bytes:
         return await anext(self._stream, b"")

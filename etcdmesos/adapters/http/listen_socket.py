@@ -11,30 +11,30 @@ from etcdmesos.errors import BadUsage
 
 
 def numeric(host: str) -> str:
-    """The address that `listen` takes for `host`, "" if there is none."""
+    """Return the IP address that `listen` binds for `host`, or "" if it cannot be resolved."""
     try:
-        return _of_this_machine(host, 0)[1][0]
+        return _resolve_listen_address(host, 0)[1][0]
     except (socket.gaierror, UnicodeError):
         return ""
 
 
-def _of_this_machine(host: str, port: int) -> tuple[int, tuple[str, int]]:
-    """Family, and address with port.  Raises gaierror, and UnicodeError."""
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    # Agents have IPv4, and some have nothing else.
-    family, _, _, _, address = min(found, key=lambda one: one[0] != socket.AF_INET)
+def _resolve_listen_address(host: str, port: int) -> tuple[int, tuple[str, int]]:
+    """Return the address family and the socket address.  Raises gaierror and UnicodeError."""
+    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    # Prefer IPv4, because all agents have it and some have nothing else.
+    family, _, _, _, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     return family, (str(address[0]), int(address[1]))
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """A socket that listens there, on any free port for 0.  Raises BadUsage, and Unavailable."""
+    """Open a listening socket.  Port 0 picks a free port.  Raises BadUsage and Unavailable."""
     if not 0 <= port <= 65535:
         raise BadUsage(f"not a port: {port}")
     try:
-        family, address = _of_this_machine(host, port)
-        # Whoever means all addresses by `::` means those of IPv4, too.
-        both = family == socket.AF_INET6 and socket.has_dualstack_ipv6()
-        return socket.create_server(address, family=family, backlog=256, dualstack_ipv6=both)
+        family, address = _resolve_listen_address(host, port)
+        # `::` means all addresses, including the IPv4 ones.
+        dual_stack = family == socket.AF_INET6 and socket.has_dualstack_ipv6()
+        return socket.create_server(address, family=family, backlog=256, dualstack_ipv6=dual_stack)
     except (socket.gaierror, UnicodeError) as error:
         no_answer = getattr(error, "errno", None) == socket.EAI_AGAIN
         reason = "no name server answers yet" if no_answer else "the host name is not known"

@@ -26,9 +26,12 @@ def error_class(error: Exception, host: str) -> type[EtcdMesosError]:
 
 
 def address_towards_any(hosts: Iterable[str]) -> str:
-    """The address from which this machine reaches one of `hosts`, preferably a remote one: other
-    machines cannot reach us at a loopback address."""
-    addresses, failure = [], None
+    """Return the address from which this machine reaches one of `hosts`.
+
+    A loopback address is the last choice, because other machines cannot reach it.
+    """
+    addresses = []
+    failure = None
     for host in hosts:
         try:
             addresses.append(address_towards(host))
@@ -40,7 +43,7 @@ def address_towards_any(hosts: Iterable[str]) -> str:
 
 
 def address_towards(master: str) -> str:
-    """The address from which this machine reaches `master` (host:port); nothing is sent."""
+    """Return the address from which this machine reaches `master` (host:port).  Sends nothing."""
     host, _, port = master.removeprefix("https://").rpartition(":")
     family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
     try:

@@ -1,8 +1,9 @@
-"""URLs that carry their server's certificate: http://HOST:PORT/PATH#tls=CERTIFICATE.
+"""Builds and parses URLs with their server's certificate: http://HOST:PORT/PATH#tls=CERTIFICATE.
 
 The scheduler gives executors such URLs for snapshots that must not cross the network in plaintext.
 An executor connects with TLS and trusts only that certificate.  Executors of earlier versions
-ignore the fragment and use plain HTTP.  In the executor, so the standard library alone.
+ignore the fragment and use plain HTTP.  Executors import this module, so it needs no TLS library
+besides the standard one.
 """
 
 from __future__ import annotations
@@ -15,12 +16,15 @@ _MARK = "#tls="
 
 
 def pinned(url: str, certificate: bytes) -> str:
-    """`url` with the `certificate` (PEM) of its server; unchanged if that is empty."""
+    """Return `url` with its server's `certificate` (PEM), or unchanged if that is empty."""
     return url + _MARK + quote(certificate) if certificate else url
 
 
 def unpinned(url: str) -> tuple[str, IdentityProvider | None]:
-    """The URL to request, and whom to trust there; None if `url` carries no certificate."""
+    """Return the https:// form of `url`, and an identity that trusts only its pinned certificate.
+
+    Returns `(url, None)` if it has no certificate.
+    """
     plain, _, certificate = url.partition(_MARK)
     if not certificate:
         return url, None

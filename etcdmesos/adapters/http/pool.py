@@ -25,14 +25,15 @@ class Connection:
     opened_at: float = field(factory=time.monotonic)
 
     def is_stale(self) -> bool:
-        """An idle connection becomes readable when the server closes it."""
+        """Return whether this idle connection is too old, or the server has closed it."""
+        # An idle connection becomes readable when the server closes it.
         readable = select.poll()
         readable.register(self.socket, select.POLLIN)
         return time.monotonic() > self.opened_at + LIFETIME or bool(readable.poll(0))
 
 
 class Pool:
-    """May be used from several threads at once."""
+    """A thread-safe pool of idle connections."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

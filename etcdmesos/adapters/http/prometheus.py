@@ -50,12 +50,12 @@ class Exporter(Collector):
         ProcessCollector(registry=self._registry)
 
     def page(self, accept: str) -> tuple[bytes, str]:
-        """(body, content type) for a scraper that accepts `accept`."""
+        """Return the body and the content type for a scraper with the Accept header `accept`."""
         encode, content_type = choose_encoder(accept)
         return encode(self._registry), content_type
 
     def describe(self) -> Iterator[Family]:
-        """Nothing at registration: the registry would ask for everything once more."""
+        """Describe no metrics, so that registration does not collect them all."""
         return iter(())
 
     def collect(self) -> Iterator[Family]:

@@ -1,8 +1,8 @@
-"""Hosts an ASGI application on a thread of its own.
+"""Hosts an ASGI application in its own thread.
 
-It takes the port before it returns from `start()`, so that a wrong address is the caller's error
-and not a line in a log.  It knows nothing of what the application says: routes belong elsewhere.
-How long a client may take, and how many there may be, is in `connection.py`.
+`start()` binds the port before it returns, so a wrong address raises an error instead of only being
+logged.  Routes belong to the application.  Client timeouts and the connection limit are in
+`connection.py`.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ from etcdmesos.uvicorn_end import cut_connections, stop_accepting
 log = get_logger(__name__)
 
 _GRACE_SECONDS = 1.0
-"""For answers under way at `close()`; what goes on longer (a stream of events) is cut."""
+"""How long `close()` waits for responses in progress.  It aborts longer ones, such as streams."""
 _CANCEL_SECONDS = 2
-"""After this an application that ignores the cut is cancelled."""
+"""After this time, a handler that ignores its aborted connection is cancelled."""
 _CLOSE_SECONDS = 3.0
 ANSWERS = Patience(request=10.0, stall=10.0, spares_answers=False)
-"""Where answers are short, and people or their tools ask."""
+"""The timeouts for a port that gives short responses to operators and their tools."""
 
 
 class HttpServer:
@@ -60,7 +60,7 @@ class HttpServer:
         tls: ssl.SSLContext | None = None,
         optional_tls: ssl.SSLContext | None = None,
     ) -> None:
-        """With `tls` it answers over HTTPS alone, with `optional_tls` over both."""
+        """Serve only HTTPS with `tls`, or both HTTP and HTTPS with `optional_tls`."""
         self._optional_tls = optional_tls
         self._app = app
         self._host = host
@@ -74,11 +74,11 @@ class HttpServer:
 
     @property
     def port(self) -> int:
-        """The port listened on; before `start()` the one asked for."""
+        """The bound port, or the requested one before `start()`."""
         return self._port
 
     def start(self) -> None:
-        """Return once requests are answered.
+        """Start the server, and wait until it accepts requests.
 
         Raises what `listen` raises, and RuntimeError if the application fails to start.
         """
@@ -108,7 +108,7 @@ class HttpServer:
             raise RuntimeError("the HTTP application did not start")
 
     def close(self) -> None:
-        """Stop listening, let short answers end, cut the rest.  Returns within 3 s."""
+        """Stop listening, let short responses finish, and abort the rest.  Returns within 3 s."""
         if self._door is None or self._server is None:
             return
         self._server.should_exit = True
@@ -122,7 +122,7 @@ class HttpServer:
         try:
             self._server.run(sockets=None if self._door is None else [self._door])
         except SystemExit:
-            # uvicorn's word for an application that does not start; it has logged why.
+            # uvicorn exits if the application fails to start, after it has logged why.
             pass
         except Exception:
             log.exception("the HTTP server stopped with an error", extra={"port": self._port})
@@ -131,28 +131,28 @@ class HttpServer:
 
 
 class _Server(uvicorn.Server):
-    """uvicorn's server, which says when it is ready and cuts long answers when it stops."""
+    """A uvicorn server that signals when it is ready, and aborts long responses when it stops."""
 
     def __init__(
         self,
         config: uvicorn.Config,
-        door: Door,
+        listener: Door,
         ready: threading.Event,
         tls: ssl.SSLContext | None,
     ) -> None:
         super().__init__(config)
-        self._door = door
+        self._door = listener
         self._ready = ready
         self._tls = tls
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        # uvicorn would have the key in a file.
+        # Set the context directly, because uvicorn's options accept a key only as a file.
         self.config.ssl = self._tls
-        asyncio.get_running_loop().set_exception_handler(self._take_error)
+        asyncio.get_running_loop().set_exception_handler(self._handle_loop_error)
         await super().startup(sockets)
         self._ready.set()
 
-    def _take_error(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def _handle_loop_error(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
         if isinstance(error, OSError) and error.errno in EXHAUSTED:
             # The loop tries again every second.
@@ -164,20 +164,20 @@ class _Server(uvicorn.Server):
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         await stop_accepting(self)
-        # To the application a cut looks like a client that went away, and it ends quietly;
-        # uvicorn's own way is to cancel it, with a traceback for each.
-        cut = asyncio.get_running_loop().call_later(_GRACE_SECONDS, cut_connections, self)
+        # An aborted connection looks like a disconnected client, so its handler ends quietly.
+        # uvicorn would instead cancel each handler, and log a traceback.
+        abort_timer = asyncio.get_running_loop().call_later(_GRACE_SECONDS, cut_connections, self)
         try:
             await super().shutdown(sockets)
         finally:
-            cut.cancel()
+            abort_timer.cancel()
 
 
-# Answers, in UTF-8 whatever is in them: the name of a file that is restored need not be text
+# Responses that are always valid UTF-8, even if they contain a file name that is not
 
 
 def json_line(value: Any) -> str:
-    """`value` as JSON, in one line that a terminal shows and does not obey."""
+    """Return `value` as one line of JSON, with control characters escaped for a terminal."""
     text = json.dumps(
         replace_surrogates(value), ensure_ascii=False, allow_nan=False, separators=(",", ":")
     )
@@ -187,14 +187,14 @@ def json_line(value: Any) -> str:
 
 
 class Json(JSONResponse):
-    """A value as JSON."""
+    """A JSON response."""
 
     def render(self, content: Any) -> bytes:
         return json_line(content).encode()
 
 
 class Text(PlainTextResponse):
-    """Lines for people, who read them in a terminal."""
+    """A plain text response that is safe to print in a terminal."""
 
     def render(self, content: Any) -> bytes:
         lines = str(replace_surrogates(content)).split("\n")
@@ -202,7 +202,7 @@ class Text(PlainTextResponse):
 
 
 class Page(HTMLResponse):
-    """A page for browsers."""
+    """An HTML response."""
 
     def render(self, content: Any) -> bytes:
         return bytes(super().render(replace_surrogates(content)))

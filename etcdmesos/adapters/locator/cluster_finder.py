@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, TakesNoUser
+from etcdmesos.adapters.etcd.gateway import CommonNameRejected, Gateway, GatewayError
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, MasterAddress, NotSent, calling
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
@@ -128,7 +128,7 @@ class _NetworkSources:
         try:
             gateway = Gateway(url, MEMBER_TIMEOUT_SECONDS, tls_identity=self.tls_identity)
             return gateway.list_members(itself_will_do=True)
-        except TakesNoUser:
+        except CommonNameRejected:
             if self.list_for_user is None or self.tls_identity is None:
                 raise
             return self.list_for_user(url, MEMBER_TIMEOUT_SECONDS, self.tls_identity)
@@ -178,7 +178,7 @@ class FinderPort(Port):
     close_seconds = 2.5
 
     def __init__(self, post: Post[Event], finder: ClusterFinder) -> None:
-        """`finder` is this port's to close."""
+        """Take ownership of `finder`, which is closed with this port."""
         super().__init__(post, OrderedWorker("finder"))
         self._finder = finder
 

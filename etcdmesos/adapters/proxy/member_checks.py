@@ -28,7 +28,7 @@ from etcdmesos.statemachine.threads import Functions
 
 TIMEOUT = 1.0
 """Seconds to connect, and for each request."""
-_UNUSED = 30.0
+_UNUSED_SECONDS = 30.0
 """Seconds after which the connection to a former member is closed."""
 _HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
 """With the second header, a member that has no leader reports that at once."""
@@ -60,7 +60,7 @@ class MemberChecks(Functions):
 
     def _check(self, command: CheckMember) -> MemberChecked:
         endpoint = command.endpoint
-        self._close_unused(_UNUSED)
+        self._close_unused(_UNUSED_SECONDS)
         with self._lock:
             idle = self._idle.pop(endpoint, None)
         probe = idle[0] if idle else Probe(endpoint, self._identity)
@@ -97,7 +97,7 @@ class Probe:
         self._identified = False
 
     def check(self) -> tuple[Condition, str]:
-        """The member's condition, and the reason if it is not serving."""
+        """Return the member's condition, and the reason if it is not serving."""
         self._close_if_certificate_is_outdated()
         reused = self._http.sock is not None
         try:
@@ -115,7 +115,10 @@ class Probe:
             return Condition.DOWN, "the response is not from etcd"
 
     def _close_if_certificate_is_outdated(self) -> None:
-        """An open connection outlives its certificate, and would pass while new clients fail."""
+        """Close the connection if the client certificate has expired or changed.
+
+        An open connection outlives its certificate, so checks would pass while new clients fail.
+        """
         if self._identity is None or not self._endpoint.uses_tls:
             return
         identity = self._identity()
@@ -125,8 +128,11 @@ class Probe:
         self._last_identity = identity
 
     def _condition(self) -> Condition:
-        url, limits = self._endpoint.url, Limits(total=TIMEOUT)
+        """Connect if necessary, and verify the member's ID and quorum.  Raises if either fails."""
+        url = self._endpoint.url
+        limits = Limits(total=TIMEOUT)
         if self._endpoint.uses_tls and self._identity is None:
+            # Without a client certificate, only the TCP connection can be checked.
             with connected(url.replace("https:", "http:", 1), limits=limits):
                 return Condition.REACHABLE
         if self._http.sock is None:
@@ -138,7 +144,7 @@ class Probe:
             self._confirm_quorum()
             return Condition.SERVING
         # A serializable read needs no quorum, so it also tells a slow member from a frozen one.
-        self._identify(self._read(serializable=True))
+        self._check_member_id(self._read(serializable=True))
         try:
             self._confirm_quorum()
         except TimeoutError:
@@ -146,8 +152,12 @@ class Probe:
             raise _CheckFailed(Condition.DEGRADED, f"reads take over {TIMEOUT:g} s") from None
         return Condition.SERVING
 
-    def _identify(self, header: Mapping[str, Any] | None) -> None:
-        """A seed that is not announced yet, or another cluster, may have taken over the address."""
+    def _check_member_id(self, header: Mapping[str, Any] | None) -> None:
+        """Raise _CheckFailed unless the expected member responds at this address.
+
+        A seed that is not announced yet, or another cluster, may have taken over the address.
+        `header` is None if etcd has denied the read.
+        """
         if header is not None:
             member_id = int(header["member_id"])
         else:

@@ -123,6 +123,7 @@ class _Direction:
         self._loop.remove_writer(self._destination.fileno())
 
     def send(self, data: bytes) -> None:
+        """Write `data`.  If the destination is full, stop reading until it accepts the rest."""
         try:
             while data and not self._broken:
                 data = data[self._destination.send(data) :]
@@ -156,7 +157,8 @@ class _Direction:
 
 async def handshake(connection: ssl.SSLSocket) -> None:
     """Complete the TLS handshake.  Raises OSError."""
-    loop, descriptor = asyncio.get_running_loop(), connection.fileno()
+    loop = asyncio.get_running_loop()
+    descriptor = connection.fileno()
     while True:
         ready = asyncio.Event()
         try:

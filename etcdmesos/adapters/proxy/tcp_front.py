@@ -28,19 +28,19 @@ from etcdmesos.statemachine.step import Command, Event
 log = get_logger(__name__)
 
 _CONNECT_TIMEOUT = 2.0
-_CONNECT_AT_ONCE = 64
+_MAX_PARALLEL_CONNECTS = 64
 """Thousands of TLS handshakes in parallel would all time out."""
 _RETRY_DELAY = 0.2
-_WARN_EVERY = 60.0
+_WARN_EVERY_SECONDS = 60.0
 _KEEPALIVE_IDLE = 60
-_OTHER_FILES = 128
-"""For checks, lookups and logs."""
+_RESERVED_DESCRIPTORS = 128
+"""The file descriptors that are kept free for checks, lookups and logs."""
 
 
 def connection_limit() -> int:
     """Return how many connections the limit on open files allows."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return max(1, (limit - _OTHER_FILES) // 2)
+    return max(1, (limit - _RESERVED_DESCRIPTORS) // 2)
 
 
 class TcpFront:
@@ -57,15 +57,18 @@ class TcpFront:
         max_connections: int,
         wait_seconds: float,
     ) -> None:
-        """`identity` is the client certificate for members that require TLS.  A new connection
-        waits up to `wait_seconds` for a member.  Raises OSError if the address is unavailable."""
+        """Start listening.  Raises OSError if the address is unavailable.
+
+        `identity` is the client certificate for members that require TLS.  A new connection waits
+        up to `wait_seconds` for a member.
+        """
         self._post = post
         self._identity = identity
         self._max_connections = max_connections
         self._wait_seconds = wait_seconds
         self._routes = Routes()
         self._has_members = asyncio.Event()
-        self._connecting = asyncio.Semaphore(_CONNECT_AT_ONCE)
+        self._connecting = asyncio.Semaphore(_MAX_PARALLEL_CONNECTS)
         self._clients: dict[socket.socket, asyncio.Task[None]] = {}
         self._connected: dict[socket.socket, tuple[Endpoint, Relay]] = {}
         self._load = Counter[Endpoint]()
@@ -169,8 +172,8 @@ class TcpFront:
             random.shuffle(untried)  # or all proxies would start with the same member
             endpoint = min(untried, key=self._load.__getitem__)
             tried.add(endpoint)
-            self._count(endpoint, 1)
-            opened.callback(self._count, endpoint, -1)
+            self._adjust_load(endpoint, 1)
+            opened.callback(self._adjust_load, endpoint, -1)
             try:
                 async with asyncio.timeout(_CONNECT_TIMEOUT):
                     member = await self._connect(endpoint, first_bytes, opened)
@@ -180,12 +183,13 @@ class TcpFront:
             if endpoint in self._routes.accept:
                 return endpoint, member
 
-    def _count(self, endpoint: Endpoint, change: int) -> None:
+    def _adjust_load(self, endpoint: Endpoint, change: int) -> None:
         self._load += Counter({endpoint: change})
 
     async def _connect(
         self, endpoint: Endpoint, first_bytes: bytes, opened: ExitStack
     ) -> socket.socket:
+        """Connect to `endpoint`.  Add TLS if the member needs it and the client does not use it."""
         host, port = host_and_port(endpoint.url)
         # The first address is the one at which the member passed its check.
         family, *_, address = (await asyncio.to_thread(host_names.addresses, host, port))[0]
@@ -205,7 +209,7 @@ class TcpFront:
     def _warn(self, message: str, **details: str) -> None:
         """Log each message at most once a minute, because clients retry quickly."""
         now = time.monotonic()
-        if now - self._warned_at.get(message, -math.inf) >= _WARN_EVERY:
+        if now - self._warned_at.get(message, -math.inf) >= _WARN_EVERY_SECONDS:
             self._warned_at[message] = now
             log.warning(message, extra=details)
 
@@ -213,7 +217,7 @@ class TcpFront:
 def _listen(host: str, port: int) -> socket.socket:
     """Like etcd, prefer a name's IPv4 address, and accept IPv4 clients on `::`."""
     addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    family, *_, address = min(addresses, key=lambda found: found[0] != socket.AF_INET)
+    family, *_, address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     listener = socket.create_server(
         address, family=family, backlog=socket.SOMAXCONN, dualstack_ipv6=host == "::"
     )

@@ -1,8 +1,8 @@
-"""Stands in for `etcd3.etcdrpc`: the messages of etcd's API, and gRPC's stubs for its calls.
+"""Replaces `etcd3.etcdrpc`: the messages of etcd's API, and the gRPC stubs for its calls.
 
-python-etcd3's own were generated for a protobuf that few libraries still work with.  These are made
-when they are imported, by whatever protobuf is there.  They have a pool of their own, because an
-application may have others by the same names, such as those of another client of etcd.
+python-etcd3's messages were generated for an old protobuf that few libraries still support.  These
+are built at import time by the installed protobuf.  They have their own descriptor pool, because an
+application may define the same names, for example through another etcd client.
 """
 
 from __future__ import annotations
@@ -21,23 +21,22 @@ if TYPE_CHECKING:
 _pool = descriptor_pool.DescriptorPool()
 
 
-def _class_of(descriptor: Any) -> Any:
-    """The class of a message."""
+def _message_class(descriptor: Any) -> Any:
     if hasattr(message_factory, "GetMessageClass"):
         return message_factory.GetMessageClass(descriptor)
     # protobuf before 4.22
     return message_factory.MessageFactory(_pool).GetPrototype(descriptor)
 
 
-def _stub(package: str, service: Any) -> type:
-    """A class whose objects have a method for each call of `service`."""
+def _stub_class(package: str, service: Any) -> type:
+    """Build a stub class whose instances have a method for each call of `service`."""
 
-    def methods(self: Any, channel: grpc.Channel) -> None:
+    def bind_methods(self: Any, channel: grpc.Channel) -> None:
         for method in service.method:
             streams = (method.client_streaming, method.server_streaming)
             kind = "_".join("stream" if stream else "unary" for stream in streams)
             request, response = (
-                _class_of(_pool.FindMessageTypeByName(name.lstrip(".")))
+                _message_class(_pool.FindMessageTypeByName(name.lstrip(".")))
                 for name in (method.input_type, method.output_type)
             )
             call = getattr(channel, kind)(
@@ -47,25 +46,25 @@ def _stub(package: str, service: Any) -> type:
             )
             setattr(self, method.name, call)
 
-    return type(f"{service.name}Stub", (), {"__init__": methods})
+    return type(f"{service.name}Stub", (), {"__init__": bind_methods})
 
 
-def _names() -> dict[str, Any]:
-    """All that the modules have which protoc makes."""
-    names: dict[str, Any] = {}
+def _build_definitions() -> dict[str, Any]:
+    """Build the messages, enums and stubs that protoc would generate, and return them by name."""
+    definitions: dict[str, Any] = {}
     for file in descriptor_pb2.FileDescriptorSet.FromString(descriptors()).file:
         _pool.AddSerializedFile(file.SerializeToString())
-        found = _pool.FindFileByName(file.name)
-        for name, message in found.message_types_by_name.items():
-            names[name] = _class_of(message)
-        for name, enum in found.enum_types_by_name.items():
-            names[name] = EnumTypeWrapper(enum)
-            names.update((value.name, value.number) for value in enum.values)
+        file_descriptor = _pool.FindFileByName(file.name)
+        for name, message in file_descriptor.message_types_by_name.items():
+            definitions[name] = _message_class(message)
+        for name, enum in file_descriptor.enum_types_by_name.items():
+            definitions[name] = EnumTypeWrapper(enum)
+            definitions.update((value.name, value.number) for value in enum.values)
         for service in file.service:
-            names[f"{service.name}Stub"] = _stub(file.package, service)
-    return names
+            definitions[f"{service.name}Stub"] = _stub_class(file.package, service)
+    return definitions
 
 
-globals().update(_names())
-# protoc makes a module of each file; here one has it all.
+globals().update(_build_definitions())
+# protoc generates one module per file.  This module stands in for all of them.
 auth_pb2 = kv_pb2 = rpc_pb2 = rpc_pb2_grpc = sys.modules[__name__]
